@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_base::files;
@@ -33,6 +33,14 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(crate) struct Directory(PathBuf);
 
+/// The facts that differ after a file was written or replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FileVersion {
+    inode: u64,
+    size_bytes: u64,
+    modified: SystemTime,
+}
+
 /// The images of the containers. It is stored because a container can outlive its image.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Images {
@@ -49,6 +57,9 @@ pub(crate) struct Domains {
     pub(crate) claims: Option<Vec<Claim>>,
     /// The page or message of each domain, project or service that is in maintenance.
     pub(crate) maintenance: BTreeMap<String, String>,
+    /// The time in RFC 3339 at which each of those was turned on. Version 0.3 did not record it.
+    #[serde(rename = "maintenanceSince", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) maintenance_since: BTreeMap<String, String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -161,6 +172,16 @@ impl Directory {
 
     pub(crate) fn certificate(&self, host: &str) -> Result<Option<Issued>> {
         read(&self.certificate_path(host), parse_versioned)
+    }
+
+    /// Returns `None` if the file is missing, or cannot be examined. Reading it tells which.
+    pub(crate) fn certificate_version(&self, host: &str) -> Option<FileVersion> {
+        let file = self.certificate_path(host).metadata().ok()?;
+        Some(FileVersion {
+            inode: file.ino(),
+            size_bytes: file.len(),
+            modified: file.modified().ok()?,
+        })
     }
 
     pub(crate) fn save_certificate(&self, issued: &Issued) -> Result<()> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_base::Backoff;
+use isopod_client::api::ContainerList;
 use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_client::{Client, Endpoint};
 use isopod_docker_types::{ContainerSummary, Filters};
@@ -37,6 +38,9 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Engine {
     client: Client,
+    list: ContainerList,
+    /// Whether `list` has changes that [`Self::containers`] has not returned yet.
+    has_news: bool,
     images: Images,
     /// The place to save `images`.
     directory: Directory,
@@ -48,7 +52,8 @@ impl Engine {
         // The file is a cache. If it cannot be read, the engine is asked again, and a container
         // whose image is gone by then is reported as a problem.
         let images = directory.images().unwrap_or_default();
-        Self { client: client(socket), images, directory, is_rootless }
+        let list = ContainerList::default();
+        Self { client: client(socket), list, has_news: true, images, directory, is_rootless }
     }
 
     pub(crate) fn is_rootless(&self) -> bool {
@@ -56,16 +61,24 @@ impl Engine {
     }
 
     /// Returns all containers, also those that have stopped. Those without labels are included,
-    /// because a route's `forward_auth` may name them.
-    pub(crate) async fn containers(&mut self) -> Result<Vec<Container>> {
-        tokio::time::timeout(LIST_TIMEOUT, self.list()).await?
+    /// because a route's `forward_auth` may name them. Returns `None` if none has changed since the
+    /// last list that was returned.
+    pub(crate) async fn containers(&mut self) -> Result<Option<Vec<Container>>> {
+        let ask = async {
+            self.has_news |= self.list.refresh(&self.client).await?;
+            if !self.has_news {
+                return Ok(None);
+            }
+            let containers = self.describe_all().await?;
+            self.has_news = false;
+            Ok(Some(containers))
+        };
+        tokio::time::timeout(LIST_TIMEOUT, ask).await?
     }
 
-    async fn list(&mut self) -> Result<Vec<Container>> {
-        let all = self.client.containers().list(true, &Filters::default()).await?;
-        let has_settings =
-            |it: &&ContainerSummary| it.labels.keys().any(|name| plan::is_setting(name));
-        self.learn_images(&Vec::from_iter(all.iter().filter(has_settings))).await?;
+    async fn describe_all(&mut self) -> Result<Vec<Container>> {
+        self.learn_images().await?;
+        let all = self.list.all();
 
         let has_network_choice = |it: &ContainerSummary| {
             it.network_settings.networks.len() > 1
@@ -77,8 +90,8 @@ impl Engine {
         };
 
         let mut containers = Vec::new();
-        for summary in &all {
-            let owner = address::namespace_owner(summary, &all);
+        for summary in all {
+            let owner = address::namespace_owner(summary, all);
             let image_labels = self.images.labels.get(&summary.image_id);
             let Some(mut container) = describe(summary, owner, image_labels) else { continue };
 
@@ -101,20 +114,25 @@ impl Engine {
     }
 
     /// Looks up the images that are new, and forgets those that no container uses.
-    async fn learn_images(&mut self, summaries: &[&ContainerSummary]) -> Result<()> {
+    async fn learn_images(&mut self) -> Result<()> {
+        let has_settings =
+            |it: &&ContainerSummary| it.labels.keys().any(|name| plan::is_setting(name));
+        let summaries = self.list.all().iter().filter(has_settings);
+        let used = BTreeSet::from_iter(summaries.map(|summary| &summary.image_id));
+
         let mut images = self.images.clone();
-        images.labels.retain(|id, _| summaries.iter().any(|summary| summary.image_id == *id));
-        for summary in summaries {
-            if images.labels.contains_key(&summary.image_id) {
+        images.labels.retain(|id, _| used.contains(id));
+        for id in used {
+            if images.labels.contains_key(id) {
                 continue;
             }
-            let mut labels = match self.client.images().inspect(&summary.image_id).await {
+            let mut labels = match self.client.images().inspect(id).await {
                 Ok(image) => image.config.unwrap_or_default().labels,
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error.into()),
             };
             labels.retain(|name, _| plan::publishes(name));
-            images.labels.insert(summary.image_id.clone(), labels);
+            images.labels.insert(id.clone(), labels);
         }
 
         if images != self.images

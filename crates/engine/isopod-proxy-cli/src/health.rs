@@ -10,21 +10,50 @@ use isopod_proxy::{Fault, Middleware, PROBE_TIMEOUT, Port, Probe, Protocol, Rout
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+use crate::directory::Domains;
+use crate::plan;
 use crate::ports::Ports;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// Returns the health of each route. `recent` is empty while there is no worker.
-pub(crate) async fn judge_all(routes: &[Route], recent: &[RouteHealth]) -> Vec<ProxyHealth> {
+/// A route to judge.
+pub(crate) struct Subject {
+    pub(crate) route: Route,
+    pub(crate) recent: RouteHealth,
+    pub(crate) maintenance: Option<Maintenance>,
+}
+
+/// The `isopod proxy maintenance on` that covers a route.
+pub(crate) struct Maintenance {
+    target: String,
+    since: Option<String>,
+}
+
+impl Maintenance {
+    pub(crate) fn of(route: &Route, domains: &Domains) -> Option<Self> {
+        let target = domains.maintenance.keys().find(|name| plan::is_named(route, name))?;
+        Some(Self { target: target.clone(), since: domains.maintenance_since.get(target).cloned() })
+    }
+}
+
+/// Returns the health of each route.
+pub(crate) async fn judge_all(subjects: Vec<Subject>) -> Vec<ProxyHealth> {
     // A site without visitors has no errors, and may still be down.
     let mut attempts = JoinSet::new();
-    for address in BTreeSet::from_iter(routes.iter().flat_map(|route| route.endpoints.clone())) {
+    for address in BTreeSet::from_iter(subjects.iter().flat_map(|it| it.route.endpoints.clone())) {
         attempts.spawn(async move { Some((address, connection_failure(address).await?)) });
     }
     let unreachable = BTreeMap::from_iter(attempts.join_all().await.into_iter().flatten());
 
-    let recent = recent.iter().copied().chain(std::iter::repeat(RouteHealth::default()));
-    routes.iter().zip(recent).map(|(route, recent)| judge(route, recent, &unreachable)).collect()
+    let judge = |Subject { route, recent, maintenance }| {
+        let mut health = judge(&route, &recent, &unreachable);
+        if let Some(Maintenance { target, since }) = maintenance {
+            health.maintenance_target = Some(target);
+            health.maintenance_since = since;
+        }
+        health
+    };
+    subjects.into_iter().map(judge).collect()
 }
 
 /// Returns the reason why a backend accepts no connection, or `None` if it accepts one.
@@ -38,10 +67,10 @@ async fn connection_failure(address: SocketAddr) -> Option<String> {
 
 fn judge(
     route: &Route,
-    recent: RouteHealth,
+    recent: &RouteHealth,
     unreachable: &BTreeMap<SocketAddr, String>,
 ) -> ProxyHealth {
-    let RouteHealth { requests, errors, .. } = recent;
+    let RouteHealth { requests, errors, .. } = *recent;
     let redirect = redirect_of(route).map(|location| location.replace("$request_uri", ""));
     let is_in_maintenance =
         route.middlewares.iter().any(|it| matches!(it, Middleware::Maintenance(_)));
@@ -57,13 +86,22 @@ fn judge(
 
     // Clients take `None` for a proxy that is too old, so "no probe" is reported as an empty path.
     let probe_target = Some(route.probe_targets().and_then(|it| it.public).unwrap_or_default());
-    ProxyHealth { requests, errors, fault, redirect, is_in_maintenance, probe_target }
+    ProxyHealth {
+        requests,
+        errors,
+        fault,
+        failing_path: recent.failing_path.as_ref().map(ToString::to_string),
+        redirect,
+        is_in_maintenance,
+        probe_target,
+        ..ProxyHealth::default()
+    }
 }
 
 /// Returns the reason why a route's backends count as down.
 fn backend_fault(
     route: &Route,
-    recent: RouteHealth,
+    recent: &RouteHealth,
     unreachable: &BTreeMap<SocketAddr, String>,
 ) -> Option<String> {
     let RouteHealth { requests, errors, last_fault, .. } = recent;
@@ -161,13 +199,13 @@ mod tests {
             let mut recent = RouteHealth::default();
             (recent.requests, recent.errors, recent.last_fault) = (20, errors, last_fault);
 
-            let fault = judge(&route, recent, &unreachable).fault.unwrap_or_default();
+            let fault = judge(&route, &recent, &unreachable).fault.unwrap_or_default();
             assert!(
                 fault.starts_with(expected) && fault.is_empty() == expected.is_empty(),
                 "{fault}"
             );
             route.middlewares.push(Middleware::maintenance(""));
-            assert_eq!(judge(&route, recent, &unreachable).fault, None);
+            assert_eq!(judge(&route, &recent, &unreachable).fault, None);
         }
     }
 }

@@ -19,6 +19,7 @@ mod directory;
 mod engine;
 mod firewall;
 mod health;
+mod issued_certificates;
 mod own_certificates;
 mod plan;
 mod ports;

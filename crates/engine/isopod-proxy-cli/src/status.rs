@@ -1,14 +1,18 @@
 //! The answer to `/isopod/proxy`.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
 use isopod_client::api::proxy::{ProxyDomain, ProxyReport};
 use isopod_client::api::{ProxyCertificate, ProxyRoute, ProxyStatus};
-use isopod_proxy::{Certificate, Middleware, Port, Route};
+use isopod_proxy::{Middleware, Port, Route};
 
 use crate::authorities::Authorities;
 use crate::certificates::Link;
 use crate::directory::Directory;
+use crate::issued_certificates::{Checked, IssuedCertificates};
 use crate::own_certificates::OwnCertificates;
-use crate::plan::{Plan, Tenancy};
+use crate::plan::{self, Plan};
 use crate::ports::Ports;
 use crate::settings::{DEFAULT_HTTP_PORT, DEFAULT_HTTPS_PORT, Settings};
 
@@ -21,32 +25,46 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) ports: &'a Ports,
     pub(crate) failure: Option<String>,
     pub(crate) issuer: &'a Link,
+    pub(crate) issued_certificates: &'a IssuedCertificates,
     pub(crate) own_certificates: &'a OwnCertificates,
 }
 
+/// The domains, projects and services whose routes are reported, or `None` for all.
+pub(crate) struct Selection(pub(crate) Option<Vec<String>>);
+
+impl Selection {
+    pub(crate) fn has(&self, route: &Route) -> bool {
+        self.0.as_ref().is_none_or(|names| names.iter().any(|name| plan::is_named(route, name)))
+    }
+}
+
 impl Snapshot<'_> {
-    pub(crate) fn report(&self) -> ProxyReport {
-        let start_of = |host: &String| {
+    pub(crate) fn report(&self, selection: &Selection) -> ProxyReport {
+        let routes = Vec::from_iter(self.plan.routes.iter().filter(|it| selection.has(it)));
+        let hosts = BTreeSet::from_iter(routes.iter().map(|route| &route.host));
+
+        let start_of = |host: &&String| {
             // The route's entry says why a certificate is invalid.
-            let description = self.served(host)?.check().ok()?;
-            Some((host.clone(), description.not_before.rfc3339()))
+            let start = self.served(host)?.validity.as_ref().ok()?.not_before;
+            Some(((*host).clone(), start.rfc3339()))
         };
-        let domain = |(host, tenancy): (&String, &Tenancy)| {
+        let domain = |host: &&String| {
+            let tenancy = self.plan.tenancies.get(*host)?;
             let guests = tenancy.co_owners.union(&tenancy.guests).cloned().collect();
-            (host.clone(), ProxyDomain { owner: tenancy.owner.clone(), guests })
+            Some(((*host).clone(), ProxyDomain { owner: tenancy.owner.clone(), guests }))
         };
         ProxyReport {
-            domains: self.plan.tenancies.iter().map(domain).collect(),
-            status: self.status(),
+            domains: hosts.iter().filter_map(domain).collect(),
+            status: self.status(&routes),
             ordering: self.issuer.ordering(),
-            not_before: self.plan.certificates.keys().filter_map(start_of).collect(),
+            not_before: hosts.iter().filter_map(start_of).collect(),
             dns_providers: self.authorities.dns_kinds(),
             project_authorities: self.authorities.exceptions(self.settings),
             ..ProxyReport::default()
         }
     }
 
-    fn status(&self) -> ProxyStatus {
+    fn status(&self, routes: &[&Route]) -> ProxyStatus {
         let mut problems = Vec::from_iter(self.plan.problems.iter().cloned());
         let private_ca = match self.directory.state() {
             Ok(state) => state.private_ca().map(String::from),
@@ -61,7 +79,7 @@ impl Snapshot<'_> {
             settings: self.settings.given.clone(),
             ports: sockets.map(|(_, address, _)| address.port()).collect(),
             failure: self.failure.clone(),
-            routes: self.plan.routes.iter().map(|route| self.route(route)).collect(),
+            routes: routes.iter().map(|route| self.route(route)).collect(),
             problems,
             private_ca,
         }
@@ -95,24 +113,26 @@ impl Snapshot<'_> {
             Some(own) => own.problem.clone(),
             None => self.issuer.failures.borrow().get(host).cloned(),
         };
-        let description = match self.served(host).map(|certificate| certificate.check()) {
-            Some(Ok(description)) => Some(description),
-            Some(Err(error)) => {
-                failure = failure.or(Some(isopod_base::chain(&error).to_string()));
+        let validity = match self.served(host).map(|it| it.validity.clone()) {
+            Some(Ok(validity)) => Some(validity),
+            Some(Err(reason)) => {
+                failure = failure.or(Some(reason));
                 None
             }
             None => None,
         };
         ProxyCertificate {
-            not_after: description.as_ref().map(|it| it.not_after.rfc3339()),
-            issuer: description.map(|it| it.issuer).unwrap_or_default(),
+            not_after: validity.as_ref().map(|it| it.not_after.rfc3339()),
+            issuer: validity.map(|it| it.issuer).unwrap_or_default(),
             failure,
         }
     }
 
     /// Returns a host's certificate. One that cannot be read is among the plan's problems.
-    fn served(&self, host: &str) -> Option<Certificate> {
-        let own = self.own_certificates.get(host).and_then(|own| own.certificate.clone());
-        own.or_else(|| Some(self.directory.certificate(host).ok()??.certificate))
+    fn served(&self, host: &str) -> Option<Cow<'_, Checked>> {
+        match self.own_certificates.get(host).and_then(|own| own.certificate.clone()) {
+            Some(own) => Some(Cow::Owned(Checked::new(own))),
+            None => self.issued_certificates.get(host).ok()?.map(Cow::Borrowed),
+        }
     }
 }

@@ -158,7 +158,13 @@ impl Session {
             Err(Refusal::Incident(incident)) => Some(incident.fault),
             Err(_) => None,
         };
-        active.state.count(fault, now_ms());
+        let now_ms = now_ms();
+        active.state.count(fault, now_ms);
+
+        if let Some(has_failed) = has_path_failed(result) {
+            let method = exchange.head.method.as_str();
+            active.state.paths.count(method, exchange.routed_path(), has_failed, now_ms);
+        }
 
         let was_for_backend = result.is_ok() || fault.is_some();
         if was_for_backend {
@@ -392,6 +398,19 @@ impl Session {
         if let Some(record) = &mut delivery.record {
             record.entry.error = Some(cause);
         }
+    }
+}
+
+/// Returns whether a backend has failed at a request's path, or `None` if the request never got there.
+fn has_path_failed(result: &Result<Response<Body>, Refusal>) -> Option<bool> {
+    match result {
+        // Many servers answer a method that they do not know with 501.
+        Ok(response) if response.status() == StatusCode::NOT_IMPLEMENTED => None,
+        Ok(response) => Some(response.status().is_server_error()),
+        Err(Refusal::Incident(incident)) => {
+            matches!(incident.fault, Fault::Timeout | Fault::BadResponse).then_some(true)
+        }
+        Err(_) => None,
     }
 }
 

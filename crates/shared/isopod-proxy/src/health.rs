@@ -8,6 +8,7 @@ use http::StatusCode;
 
 use crate::Cause;
 use crate::clock::{Throttle, now_ms};
+use crate::failing_paths::{FailingPath, FailingPaths};
 
 /// The minutes that count as recent.
 const MINUTES: usize = 5;
@@ -54,7 +55,7 @@ pub enum Limit {
 }
 
 /// A route's responses in the last five minutes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteHealth {
     /// The number of responses.
     pub requests: u64,
@@ -62,6 +63,8 @@ pub struct RouteHealth {
     pub errors: u64,
     /// The reason why the last request failed, if it did.
     pub last_fault: Option<Fault>,
+    /// The worst of the paths that keep failing.
+    pub failing_path: Option<FailingPath>,
 }
 
 /// The state of a whole proxy.
@@ -86,6 +89,7 @@ pub(crate) struct RouteState {
     pub(crate) open_requests: AtomicUsize,
     pub(crate) held_requests: AtomicUsize,
     pub(crate) log: Throttle,
+    pub(crate) paths: FailingPaths,
     has_answered: AtomicBool,
     /// The first failure to reach any backend since the last answer, or zero.
     unreachable_since_ms: AtomicU64,
@@ -114,7 +118,7 @@ struct Hits {
 impl RouteHealth {
     /// Returns the cause of the last failure, if so many requests fail that the route counts as down.
     pub fn outage(&self) -> Option<Fault> {
-        let Self { requests, errors, last_fault } = *self;
+        let Self { requests, errors, last_fault, .. } = *self;
         let is_down = errors >= ERRORS_MIN && errors.saturating_mul(ERROR_RATIO) >= requests;
         if is_down { last_fault } else { None }
     }
@@ -237,7 +241,8 @@ impl RouteState {
     }
 
     pub(crate) fn health(&self, now_ms: u64) -> RouteHealth {
-        let mut health = RouteHealth::default();
+        let failing_path = self.paths.worst(now_ms);
+        let mut health = RouteHealth { failing_path, ..RouteHealth::default() };
         for minute in &self.minutes {
             if minute.number.load(Ordering::Relaxed) + MINUTES as u64 > now_ms / MINUTE_MS {
                 health.requests += minute.requests.load(Ordering::Relaxed);
@@ -310,7 +315,7 @@ mod tests {
         state.count(None, 2 * MINUTE_MS);
 
         let at = |minute| {
-            let RouteHealth { requests, errors, last_fault } = state.health(minute * MINUTE_MS);
+            let RouteHealth { requests, errors, last_fault, .. } = state.health(minute * MINUTE_MS);
             (requests, errors, last_fault)
         };
         assert_eq!([4, 5, 7].map(at), [(2, 1, Some(Fault::Refused)), (1, 0, None), (0, 0, None)]);

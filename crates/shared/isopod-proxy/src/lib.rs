@@ -27,6 +27,7 @@ mod compress;
 mod config;
 pub mod differential;
 mod exchange;
+mod failing_paths;
 mod forward;
 mod forward_auth;
 mod health;
@@ -61,6 +62,7 @@ use isopod_base::lock;
 
 pub use certificates::CertificateError;
 pub use config::{Certificate, Challenge, Config, PathMatch, Protocol, Route};
+pub use failing_paths::{FailingPath, path_pattern};
 pub use forward_auth::ForwardAuth;
 pub use forward_auth::split_namespace;
 pub use health::{Fault, Health, Limit, RouteHealth};

@@ -97,6 +97,10 @@ impl Table {
         if earlier.as_ref().is_none_or(|old| old.route != route) {
             log_route(&route);
         }
+        // A new release is judged by its own requests.
+        if let Some(old) = earlier.as_ref().filter(|old| old.route.endpoints != route.endpoints) {
+            old.state.paths.clear();
+        }
 
         let cookies: Vec<String> = match &route.sticky {
             Some(cookie) => route.endpoints.iter().map(|&address| cookie.value(address)).collect(),

@@ -20,14 +20,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
+use crate::failing_paths::{FailingPath, REQUEST_BYTES_MAX};
 use crate::health::{Fault, Health, Limit, RouteHealth};
 use crate::{Config, PROBE_TIMEOUT, Probe, Proxy, admission};
 
 /// The time that downloads and WebSockets get once the parent has gone.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The numbers that describe a route: its requests, its errors, and its last fault.
-const ROUTE_NUMBERS: usize = 3;
+/// The numbers that describe a route: its requests, its errors and its last fault; and the failures,
+/// the requests and the text of a failing path. The text is padded with zeros.
+const ROUTE_NUMBERS: usize = 5 + REQUEST_BYTES_MAX / size_of::<u64>();
 
 /// The service on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -131,13 +133,8 @@ impl Supervisor {
 
         let (flags, routes) = numbers.split_at(Limit::ALL.len());
         let reached = Limit::ALL.into_iter().zip(flags).filter(|(_, flag)| **flag != 0);
-        let route = |numbers: &[u64]| RouteHealth {
-            requests: numbers[0],
-            errors: numbers[1],
-            last_fault: Fault::from_code(numbers[2]),
-        };
         Ok(Health {
-            routes: routes.chunks(ROUTE_NUMBERS).map(route).collect(),
+            routes: routes.as_chunks().0.iter().map(decode_route).collect(),
             limits: reached.map(|(limit, _)| limit).collect(),
         })
     }
@@ -258,9 +255,35 @@ async fn answer_probe(proxy: Arc<Proxy>, probe: Probe, mut stream: UnixStream) -
 /// Encodes the answer to [`Message::Health`].
 fn health_numbers(health: &Health) -> Vec<u64> {
     let flags = Limit::ALL.iter().map(|limit| health.limits.contains(limit).into());
-    let route =
-        |route: &RouteHealth| [route.requests, route.errors, Fault::to_code(route.last_fault)];
-    flags.chain(health.routes.iter().flat_map(route)).collect()
+    flags.chain(health.routes.iter().flat_map(encode_route)).collect()
+}
+
+fn encode_route(route: &RouteHealth) -> [u64; ROUTE_NUMBERS] {
+    let mut numbers = [0; ROUTE_NUMBERS];
+    numbers[..3].copy_from_slice(&[route.requests, route.errors, Fault::to_code(route.last_fault)]);
+    let Some(FailingPath { request, failures, requests }) = &route.failing_path else {
+        return numbers;
+    };
+
+    numbers[3..5].copy_from_slice(&[*failures, *requests]);
+    let mut text = request.clone().into_bytes();
+    text.resize(REQUEST_BYTES_MAX, 0);
+    for (number, bytes) in numbers[5..].iter_mut().zip(text.as_chunks().0) {
+        *number = u64::from_le_bytes(*bytes);
+    }
+    numbers
+}
+
+fn decode_route(numbers: &[u64; ROUTE_NUMBERS]) -> RouteHealth {
+    let [requests, errors, fault, path_failures, path_requests, text @ ..] = *numbers;
+    let failing_path = (path_failures > 0).then(|| {
+        let bytes = text.into_iter().flat_map(u64::to_le_bytes).take_while(|byte| *byte != 0);
+        // A visitor has chosen the text, and it ends up in alerts and terminals.
+        let printable = |byte| if matches!(byte, b' '..=b'~') { char::from(byte) } else { '?' };
+        let request = bytes.map(printable).collect();
+        FailingPath { request, failures: path_failures, requests: path_requests }
+    });
+    RouteHealth { requests, errors, last_fault: Fault::from_code(fault), failing_path }
 }
 
 async fn write_numbers(mut stream: UnixStream, numbers: Vec<u64>) -> io::Result<()> {
@@ -275,4 +298,32 @@ async fn read_numbers(
     let mut bytes = vec![0; count * size_of::<u64>()];
     tokio::time::timeout(limit, stream.read_exact(&mut bytes)).await??;
     Ok(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_path_reaches_the_parent_as_printable_text() {
+        let health = |request: Option<&str>| RouteHealth {
+            requests: 100,
+            errors: 20,
+            last_fault: Some(Fault::Timeout),
+            failing_path: request.map(|it| FailingPath {
+                request: it.into(),
+                failures: 5,
+                requests: 7,
+            }),
+        };
+        let longest = "x".repeat(REQUEST_BYTES_MAX);
+        for (sent, received) in [
+            (None, None),
+            (Some("GET /checkout"), Some("GET /checkout")),
+            (Some(longest.as_str()), Some(longest.as_str())),
+            (Some("GET /\x1b[2J\n"), Some("GET /?[2J?")),
+        ] {
+            assert_eq!(decode_route(&encode_route(&health(sent))), health(received));
+        }
+    }
 }

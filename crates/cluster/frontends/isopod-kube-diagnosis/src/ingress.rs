@@ -129,7 +129,10 @@ impl Cluster {
             it.reason == "RequestsFailing" && it.last_timestamp.0 + FAILURE_REPORT_S > self.now_s
         };
         let event = self.all("Node").filter_map(last_of).find(is_current)?;
-        let advice = "`isopod cluster proxy logs --errors` shows the requests that failed.";
+        let advice = match event.message.contains(" its maintenance page ") {
+            true => "`isopod cluster proxy maintenance off` with its domain or project ends that.",
+            false => "`isopod cluster proxy logs --errors` shows the requests that failed.",
+        };
         Some(ingress.object.problem(&event.message, advice))
     }
 

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::times::Timestamp;
 use isopod_client::api::proxy::{
     ProxyAction, ProxyCall, ProxyLogCursor, ProxyLogPage, ProxyProbe, ProxyReport,
 };
@@ -18,9 +19,10 @@ use super::{Controller, log_missing_health};
 use crate::authorities::{Authorities, Change};
 use crate::control::Answer;
 use crate::firewall::PublicPorts;
+use crate::health::{Maintenance, Subject};
 use crate::plan::{self, Plan, owner_of};
 use crate::settings::Settings;
-use crate::status::Snapshot;
+use crate::status::{Selection, Snapshot};
 use crate::{health, own_certificates};
 
 /// Each route has its own copy of a maintenance page.
@@ -45,7 +47,8 @@ impl Controller<'_> {
     async fn perform(&mut self, call: ProxyCall) -> Result<Later<ProxyReport>, Answer> {
         let invalid = |error: anyhow::Error| Answer::Invalid(format!("{error:#}"));
         let conflict = |error: anyhow::Error| Answer::Conflict(format!("{error:#}"));
-        let ProxyCall { settings, check_ports, project, external_account, action } = call;
+        let ProxyCall { settings, check_ports, project, external_account, action, names } = call;
+        let selection = Selection(names.or_else(|| Some(vec![project.clone()?])));
 
         // A client that follows the log calls often, so it skips the refresh below.
         if let Some(ProxyAction::Logs { after, tail }) = action {
@@ -66,7 +69,7 @@ impl Controller<'_> {
             self.retry_failed(|service| owner_of(service) == project);
         }
         match action {
-            Some(ProxyAction::Health) => return Ok(self.report_health().await),
+            Some(ProxyAction::Health) => return Ok(self.report_health(&selection).await),
             Some(ProxyAction::Probe(id)) => return self.probe(&id).await.map_err(conflict),
             Some(ProxyAction::Renew { domains, force }) => {
                 self.renew(&domains, force).map_err(invalid)?
@@ -77,7 +80,7 @@ impl Controller<'_> {
             Some(ProxyAction::SetDnsProvider { .. }) => self.retry_failed(|_| true),
             Some(ProxyAction::Logs { .. }) | None => {}
         }
-        Ok(Box::pin(std::future::ready(self.snapshot(&self.plan).report())))
+        Ok(Box::pin(std::future::ready(self.snapshot(&self.plan).report(&selection))))
     }
 
     fn read_log(&self, after: Option<ProxyLogCursor>, tail: usize) -> Result<ProxyLogPage> {
@@ -108,10 +111,12 @@ impl Controller<'_> {
 
         if authorities.stored != self.authorities.stored {
             self.directory.save_authorities(&authorities.stored)?;
+            self.is_settled = false;
         }
         self.authorities = authorities;
         if settings.given != self.settings.given {
             self.directory.save_settings(&settings.given)?;
+            self.is_settled = false;
         }
         self.settings = settings;
         self.refresh().await
@@ -141,6 +146,7 @@ impl Controller<'_> {
             ports: &self.ports,
             failure: self.failure.clone(),
             issuer: &self.issuer,
+            issued_certificates: &self.issued_certificates,
             own_certificates: &self.own_certificates,
         }
     }
@@ -184,7 +190,10 @@ impl Controller<'_> {
                     exists,
                     "no route has the domain, project or service {target}; on a cluster, use `isopod cluster proxy maintenance`"
                 );
-                domains.maintenance.insert(target, page);
+                // A new text does not start the maintenance again.
+                if domains.maintenance.insert(target.clone(), page).is_none() {
+                    domains.maintenance_since.insert(target, Timestamp::now().rfc3339());
+                }
             }
             None => {
                 let others = Vec::from_iter(self.domains.maintenance.keys().cloned()).join(", ");
@@ -192,6 +201,7 @@ impl Controller<'_> {
                     if others.is_empty() { others } else { format!("; these are: {others}") };
                 let removed = domains.maintenance.remove(&target);
                 ensure!(removed.is_some(), "{target} is not in maintenance{hint}");
+                domains.maintenance_since.remove(&target);
             }
         }
         self.directory.save_domains(&domains)?;
@@ -200,17 +210,24 @@ impl Controller<'_> {
         Ok(())
     }
 
-    async fn report_health(&mut self) -> Later<ProxyReport> {
-        let mut report = self.snapshot(&self.plan).report();
+    async fn report_health(&mut self, selection: &Selection) -> Later<ProxyReport> {
+        let mut report = self.snapshot(&self.plan).report(selection);
         let health = self.worker.health().await;
         let recent = health.inspect_err(log_missing_health).unwrap_or_default();
         report.limits = recent.limits.iter().map(ToString::to_string).collect();
 
-        let routes = self.plan.routes.clone();
+        // Without a worker there are no counts.
+        let counts = recent.routes.into_iter().chain(std::iter::repeat_with(Default::default));
+        let selected = self.plan.routes.iter().zip(counts).filter(|(it, _)| selection.has(it));
+        let routes = Vec::from_iter(selected.map(|(route, recent)| Subject {
+            maintenance: Maintenance::of(route, &self.domains),
+            route: route.clone(),
+            recent,
+        }));
         let ports = PublicPorts::of(&self.plan, &self.settings.addresses);
         Box::pin(async move {
             report.firewall = ports.examine().await;
-            report.health = health::judge_all(&routes, &recent.routes).await;
+            report.health = health::judge_all(routes).await;
             report
         })
     }
@@ -224,8 +241,16 @@ impl Controller<'_> {
         else {
             return Ok(Box::pin(std::future::ready(ProxyReport::default())));
         };
-        let trial =
-            plan::trial(&container, all, self.plan_options(), self.domains.claims.as_deref());
+
+        // Most services have one container, whose trial is then the present plan.
+        let is_alone = all.iter().filter(|it| it.service == container.service).count() == 1;
+        let is_planned = is_alone && container.is_ready && !container.is_standby;
+        let trial = match is_planned && self.domains.maintenance.is_empty() {
+            true => self.plan.of_service(&container.service),
+            false => {
+                plan::trial(&container, all, self.plan_options(), self.domains.claims.as_deref())
+            }
+        };
 
         let mut pending: Vec<(String, Later<Option<String>>)> = Vec::new();
         for route in trial.routes.iter().filter(|route| route.name == container.service) {

@@ -25,6 +25,7 @@ use crate::cluster::Cluster;
 use crate::control::Question;
 use crate::directory::{Directory, Domains};
 use crate::engine::Engine;
+use crate::issued_certificates::IssuedCertificates;
 use crate::own_certificates::OwnCertificates;
 use crate::plan::{self, Container, Plan};
 use crate::ports::Ports;
@@ -74,6 +75,7 @@ pub(crate) struct Controller<'a> {
     /// Whether `domains` has changes that could not be saved.
     has_unsaved_domains: bool,
     issuer: Link,
+    issued_certificates: IssuedCertificates,
     own_certificates: OwnCertificates,
     ports: Ports,
     worker: Supervisor,
@@ -85,6 +87,8 @@ pub(crate) struct Controller<'a> {
     challenges: Vec<Challenge>,
     /// The reason why the last update was incomplete.
     failure: Option<String>,
+    /// Whether the last update was complete, and neither containers nor settings have changed since.
+    is_settled: bool,
 }
 
 impl<'a> Controller<'a> {
@@ -105,6 +109,7 @@ impl<'a> Controller<'a> {
             domains,
             has_unsaved_domains: false,
             issuer,
+            issued_certificates: IssuedCertificates::default(),
             own_certificates: OwnCertificates::default(),
             ports,
             worker: Supervisor::new(Launch::Process(&["proxy", WORKER])),
@@ -113,6 +118,7 @@ impl<'a> Controller<'a> {
             plan: Plan::default(),
             challenges: Vec::new(),
             failure: None,
+            is_settled: false,
         }
     }
 
@@ -176,14 +182,34 @@ impl<'a> Controller<'a> {
         }
     }
 
-    /// Reads the containers again, and updates even if that fails.
+    /// Reads the containers again. Even if that fails, it updates unless nothing has changed: a
+    /// release makes several calls, and must not plan the routes of the whole site for each.
     async fn refresh(&mut self) -> Result<()> {
-        let result = self.engine.containers().await.map(|list| self.set_containers(list));
-        if let Err(error) = &result {
-            tracing::debug!("the proxy cannot list the containers: {error:#}");
+        let result = match self.engine.containers().await {
+            Ok(news) => {
+                news.into_iter().for_each(|list| self.set_containers(list));
+                Ok(())
+            }
+            Err(error) => {
+                tracing::debug!("the proxy cannot list the containers: {error:#}");
+                Err(error)
+            }
+        };
+        if !self.is_settled || self.have_certificates_changed() {
+            self.update().await;
         }
-        self.update().await;
         result.context("the proxy cannot list the containers")
+    }
+
+    fn have_certificates_changed(&mut self) -> bool {
+        let hosts = self.plan.certificates.keys();
+        self.issued_certificates.reload(self.directory, hosts) > 0
+            || self.have_own_certificates_changed()
+    }
+
+    fn have_own_certificates_changed(&self) -> bool {
+        // A copy is reloaded, so that the update still sees the change and logs its problems.
+        self.own_certificates.clone().reload(&self.plan, Timestamp::now().seconds())
     }
 
     /// Stores the list, and logs the containers that have changed. Their state explains why a route
@@ -205,13 +231,13 @@ impl<'a> Controller<'a> {
                 container.describe_state()
             );
         }
+        self.is_settled &= self.containers.as_ref() == Some(&list);
         self.containers = Some(list);
     }
 
     /// Picks up changed certificate files of the user's, and reopens the access log.
     async fn check_files(&mut self) {
-        // A copy is reloaded, so that the update still sees the change and logs its problems.
-        if self.own_certificates.clone().reload(&self.plan, Timestamp::now().seconds()) {
+        if self.have_own_certificates_changed() {
             self.update().await;
         } else {
             self.share_access_log().await;
@@ -257,7 +283,10 @@ impl<'a> Controller<'a> {
     /// line with that plan.
     async fn update(&mut self) {
         let Some(containers) = &self.containers else { return };
+        tracing::debug!(containers = containers.len(), "the proxy plans its routes");
         let mut plan = plan::plan(containers, self.plan_options(), self.domains.claims.as_deref());
+        // The claims are an input of the next plan.
+        let has_same_claims = self.domains.claims.as_ref() == Some(&plan.claims);
         plan.show_maintenance_pages(&self.domains.maintenance);
         self.save_claims(&mut plan);
 
@@ -274,6 +303,10 @@ impl<'a> Controller<'a> {
             tracing::error!("{failure}");
         }
         self.failure = failure;
+        self.is_settled = has_same_claims
+            && !self.has_unsaved_domains
+            && self.failure.is_none()
+            && !self.plan.routes.is_empty();
 
         // The issuer is paused while no port is open: the CA could not validate an order, which
         // would still count against its rate limits.
@@ -310,6 +343,7 @@ impl<'a> Controller<'a> {
 
         let earlier = self.own_certificates.clone();
         self.own_certificates.reload(plan, Timestamp::now().seconds());
+        self.issued_certificates.reload(self.directory, plan.certificates.keys());
         for (host, wish) in &plan.certificates {
             let own = self.own_certificates.get(host).cloned().unwrap_or_default();
             let has_changed = earlier.get(host) != Some(&own);
@@ -318,15 +352,11 @@ impl<'a> Controller<'a> {
             }
 
             // An issued certificate also stands in for the user's while that cannot be read.
-            match self.directory.certificate(host) {
-                Ok(issued) => {
-                    config.certificates.extend(own.certificate.or(issued.map(|it| it.certificate)));
-                }
-                Err(error) => {
-                    config.certificates.extend(own.certificate);
-                    plan.problems.insert(format!("{error:#}"));
-                }
-            }
+            let issued = self.issued_certificates.get(host).unwrap_or_else(|problem| {
+                plan.problems.insert(problem.clone());
+                None
+            });
+            config.certificates.extend(own.certificate.or(issued.map(|it| it.certificate.clone())));
         }
         config
     }

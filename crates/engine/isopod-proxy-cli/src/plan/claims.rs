@@ -8,7 +8,7 @@ use isopod_proxy::settings::path_key;
 use isopod_proxy::{Middleware, Route};
 use serde::{Deserialize, Serialize};
 
-use super::{Plan, Wish};
+use super::Plan;
 
 /// A project's hold on a domain and path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,12 +56,8 @@ impl Claim {
         Self { host: route.host.clone(), path, owner, guest_of: None, guards: BTreeMap::new() }
     }
 
-    fn has_place_of(&self, other: &Self) -> bool {
-        self.host == other.host && self.path == other.path
-    }
-
-    fn is_renewed_by(&self, wanted: &Self) -> bool {
-        self.has_place_of(wanted) && self.owner == wanted.owner
+    fn place(&self) -> (&str, &str) {
+        (&self.host, &self.path)
     }
 }
 
@@ -92,8 +88,10 @@ impl Plan {
         self.grant_claims(earlier, &admitted);
 
         let routes = std::mem::take(&mut self.routes).into_iter().zip(admitted);
-        let (granted, refused): (Vec<_>, Vec<_>) = routes
-            .partition(|(_, claim)| claim.as_ref().is_some_and(|it| self.claims.contains(it)));
+        let holders = BTreeMap::from_iter(self.claims.iter().map(|it| (it.place(), it)));
+        let is_granted = |claim: &Claim| holders.get(&claim.place()) == Some(&claim);
+        let (granted, refused): (Vec<_>, Vec<_>) =
+            routes.partition(|(_, claim)| claim.as_ref().is_some_and(is_granted));
         self.routes.extend(granted.into_iter().map(|(route, _)| route));
         let closed = Vec::from_iter(refused.into_iter().map(|(route, _)| self.close(route)));
         self.routes.extend(closed);
@@ -102,11 +100,15 @@ impl Plan {
     /// Grants each domain and path to one of the `admitted` claims. A renewal of an `earlier` claim
     /// wins over a new claim.
     fn grant_claims(&mut self, earlier: &[Claim], admitted: &[Option<Claim>]) {
-        let renewed = earlier
-            .iter()
-            .filter_map(|old| admitted.iter().flatten().find(|claim| old.is_renewed_by(claim)));
-        for claim in renewed.chain(admitted.iter().flatten()) {
-            if !self.claims.iter().any(|granted| granted.has_place_of(claim)) {
+        let mut by_owner = BTreeMap::new();
+        for claim in admitted.iter().flatten() {
+            by_owner.entry((claim.place(), &claim.owner)).or_insert(claim);
+        }
+        let renewed = earlier.iter().filter_map(|old| by_owner.get(&(old.place(), &old.owner)));
+
+        let mut taken = BTreeSet::new();
+        for claim in renewed.copied().chain(admitted.iter().flatten()) {
+            if taken.insert(claim.place()) {
                 self.claims.push(claim.clone());
             }
         }
@@ -117,8 +119,8 @@ impl Plan {
 
     /// Returns the owner and the guests of each domain in `wanted`, by host.
     fn find_tenancies(&self, earlier: &[Claim], wanted: &[Claim]) -> BTreeMap<String, Tenancy> {
-        let is_present =
-            |host: &str, owner: &str| wanted.iter().any(|it| it.host == host && it.owner == owner);
+        let present = BTreeSet::from_iter(wanted.iter().map(|it| (&*it.host, &*it.owner)));
+        let is_present = |host: &str, owner: &str| present.contains(&(host, owner));
         let staying = Vec::from_iter(earlier.iter().filter(|it| is_present(&it.host, &it.owner)));
 
         let mut tenancies = BTreeMap::new();
@@ -151,7 +153,7 @@ impl Plan {
     /// because a broader route could then lead its requests to the backend without its guards.
     fn close(&mut self, route: Route) -> Route {
         let claim = Claim::of(&route);
-        let holder = self.routes.iter().find(|other| Claim::of(other).has_place_of(&claim));
+        let holder = self.routes.iter().find(|other| Claim::of(other).place() == claim.place());
         let Route { name, host, path, .. } = route;
 
         let (problem, path, priority) = match holder {
@@ -182,10 +184,13 @@ impl Plan {
     pub(super) fn settle_certificates(&mut self) {
         let mut wishes = std::mem::take(&mut self.wishes);
         wishes.sort_by_key(|wish| wish.options == Default::default());
+        let mut by_owner = BTreeMap::new();
+        for wish in &wishes {
+            by_owner.entry((wish.host.as_str(), owner_of(&wish.service))).or_insert(wish);
+        }
+
         for claim in &self.claims {
-            let is_owners =
-                |wish: &&Wish| wish.host == claim.host && owner_of(&wish.service) == claim.owner;
-            if let Some(wish) = wishes.iter().find(is_owners) {
+            if let Some(&wish) = by_owner.get(&(&*claim.host, &*claim.owner)) {
                 self.certificates.entry(wish.host.clone()).or_insert_with(|| wish.clone());
             }
         }

@@ -96,8 +96,9 @@ struct Service<'a> {
 
 /// Returns whether a label is meant for the proxy.
 pub(crate) fn is_setting(label: &str) -> bool {
-    let label = label.to_ascii_lowercase();
-    label.starts_with(own::PREFIX) || label.starts_with(traefik::PREFIX)
+    let has_prefix =
+        |prefix: &str| label.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix));
+    has_prefix(own::PREFIX) || has_prefix(traefik::PREFIX)
 }
 
 /// Returns whether a label makes a container reachable.
@@ -217,6 +218,14 @@ impl Plan {
         }
     }
 
+    /// Returns a service's routes, with their certificates and all problems.
+    pub(crate) fn of_service(&self, name: &str) -> Self {
+        let routes = Vec::from_iter(self.routes.iter().filter(|it| it.name == name).cloned());
+        let wishes = routes.iter().filter_map(|route| self.certificates.get(&route.host));
+        let certificates = wishes.map(|wish| (wish.host.clone(), wish.clone())).collect();
+        Self { routes, certificates, problems: self.problems.clone(), ..Self::default() }
+    }
+
     /// Returns the port that a route's visitors are meant to use.
     pub(crate) fn port_of(&self, route: &Route) -> Port {
         let has_certificate = self.certificates.contains_key(&route.host);
@@ -234,9 +243,9 @@ impl Plan {
         let is_rival = |other: &&Route| {
             let shares_port = (other.serves_http && route.serves_http)
                 || (other.serves_https && route.serves_https);
-            other.name != route.name
+            other.host == route.host
+                && other.name != route.name
                 && owner_of(&other.name) == owner_of(&route.name)
-                && other.host == route.host
                 && other.path == route.path
                 && shares_port
         };

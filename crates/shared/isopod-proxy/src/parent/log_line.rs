@@ -11,13 +11,17 @@ pub struct LogLine {
     /// The start of the request, in RFC 3339.
     pub time: String,
     client: String,
-    method: String,
+    /// The request's method.
+    pub method: String,
     host: String,
-    path: String,
+    /// Its path, without the query.
+    pub path: String,
     protocol: String,
-    status: u16,
+    /// The response's status.
+    pub status: u16,
     bytes: u64,
-    duration_ms: u64,
+    /// The time until the response had ended.
+    pub duration_ms: u64,
     route: String,
     backend: Option<String>,
     referrer: String,
@@ -41,7 +45,8 @@ impl LogLine {
         parsed.filter(|(line, _)| is_shown(line)).collect()
     }
 
-    fn is_of(&self, name: &str) -> bool {
+    /// Returns whether a name is its domain, its project or its route.
+    pub fn is_of(&self, name: &str) -> bool {
         let host = self.host.split(':').next().unwrap_or_default();
         let project = self.route.split('/').next();
         host.eq_ignore_ascii_case(name) || self.route == name || project == Some(name)

@@ -39,12 +39,14 @@ pub struct RouteOverview {
     pub errors: u64,
     /// The cause of the last failure, if the route counts as down.
     pub fault: Option<String>,
+    /// A path that keeps failing, as a sentence.
+    pub failing_path: Option<String>,
 }
 
 impl Overview {
     /// Describes routes, which `health` has from position `first` on.
     pub fn new(routes: &[Route], health: &Health, first: usize) -> Self {
-        let recent = health.routes.iter().skip(first).copied();
+        let recent = health.routes.iter().skip(first).cloned();
         let recent = recent.chain(std::iter::repeat(RouteHealth::default()));
         Self {
             routes: routes
@@ -75,6 +77,10 @@ impl RouteOverview {
             requests: recent.requests,
             errors: recent.errors,
             fault: recent.outage().filter(|_| own_answer.is_none()).map(|fault| fault.to_string()),
+            failing_path: recent
+                .failing_path
+                .filter(|_| own_answer.is_none())
+                .map(|it| it.to_string()),
         }
     }
 }

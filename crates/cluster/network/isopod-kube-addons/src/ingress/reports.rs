@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use isopod_http::server::next_client;
 use isopod_kube_types::{Kind, Meta};
-use isopod_proxy::parent::{AccessLog, LogCursor, Overview, sockets};
+use isopod_proxy::parent::{AccessLog, LogCursor, Overview, RouteOverview, sockets};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -22,6 +22,8 @@ pub const INGRESS_SOCKET: &str = "api.sock";
 const QUESTION_BYTES_MAX: u64 = 4096;
 /// `isopod status` believes an Event for three times as long.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+/// A maintenance page that has been on for this long was probably forgotten.
+const MAINTENANCE_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// A question to a node's proxy. A connection carries one, as JSON, and then its answer.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -37,42 +39,39 @@ pub enum IngressQuestion {
     },
 }
 
-/// The Ingresses that were last reported as failing, each with the time of that.
+/// The Ingresses whose visitors get errors.
 #[derive(Default)]
-pub(super) struct Outages(BTreeMap<String, Instant>);
+pub(super) struct Outages {
+    /// Those that were last reported as failing, each with the time of that.
+    reported: BTreeMap<String, Instant>,
+    /// Those with a maintenance page, each with the time at which this node first showed it.
+    in_maintenance: BTreeMap<String, Instant>,
+}
 
 impl Outages {
     /// Records an Event for each Ingress that begins to fail, goes on failing, or has recovered.
     pub(super) fn report(&mut self, context: &Context, overview: &Overview) {
-        let mut causes = BTreeMap::new();
-        for route in &overview.routes {
-            if let Some(fault) = &route.fault {
-                let cause = || {
-                    format!("a quarter or more of the requests to {} fail: {fault}", route.place)
-                };
-                causes.entry(route.name.clone()).or_insert_with(cause);
-            }
-        }
+        let mut causes = self.causes(overview, Instant::now());
         // A limit concerns all Ingresses, and one Event is enough.
         if let Some((route, limit)) = overview.routes.first().zip(overview.limits.first()) {
             causes.entry(route.name.clone()).or_insert_with(|| limit.clone());
         }
-        if causes.is_empty() && self.0.is_empty() {
+        if causes.is_empty() && self.reported.is_empty() {
             return;
         }
 
         let node = context.node_name();
-        let earlier = std::mem::take(&mut self.0);
+        let earlier = std::mem::take(&mut self.reported);
         for ingress in super::served(context) {
             let name = ingress.key().to_string();
             match (causes.get(&name), earlier.get(&name)) {
                 (Some(_), Some(&time)) if time.elapsed() < REPEAT_INTERVAL => {
-                    self.0.insert(name, time);
+                    self.reported.insert(name, time);
                 }
                 (Some(cause), _) => {
                     let message = format!("On node {node}, {cause}");
                     context.events.warning(&ingress.reference(), "RequestsFailing", &message);
-                    self.0.insert(name, Instant::now());
+                    self.reported.insert(name, Instant::now());
                 }
                 (None, Some(_)) => {
                     let message = format!("On node {node}, requests succeed again");
@@ -81,6 +80,28 @@ impl Outages {
                 (None, None) => {}
             }
         }
+    }
+
+    /// Returns the first fault of each Ingress's routes.
+    fn causes(&mut self, overview: &Overview, now: Instant) -> BTreeMap<String, String> {
+        let earlier = std::mem::take(&mut self.in_maintenance);
+        let mut causes = BTreeMap::new();
+        for RouteOverview { name, place, own_answer, fault, failing_path, .. } in &overview.routes {
+            let cause = if own_answer.as_deref() == Some("maintenance") {
+                let since = earlier.get(name).copied().unwrap_or(now);
+                self.in_maintenance.insert(name.clone(), since);
+                (now - since >= MAINTENANCE_TIME_MAX)
+                    .then(|| format!("{place} has shown its maintenance page for over an hour"))
+            } else if let Some(fault) = fault {
+                Some(format!("a quarter or more of the requests to {place} fail: {fault}"))
+            } else {
+                failing_path.as_ref().map(|path| format!("at {place}, {path}"))
+            };
+            if let Some(cause) = cause {
+                causes.entry(name.clone()).or_insert(cause);
+            }
+        }
+        causes
     }
 }
 
@@ -113,4 +134,39 @@ async fn answer(mut stream: UnixStream, overview: Overview, own_log: PathBuf) ->
         }
     };
     stream.write_all(&answer).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_path_counts_at_once_and_maintenance_after_an_hour() {
+        let start = Instant::now();
+        let mut outages = Outages::default();
+        for (minute, own_answer, failing_path, expected) in [
+            (0, None, Some("GET /pay keeps failing"), "at a.test/, GET /pay keeps failing"),
+            (1, Some("maintenance"), None, ""),
+            (60, Some("maintenance"), None, ""),
+            (
+                61,
+                Some("maintenance"),
+                None,
+                "a.test/ has shown its maintenance page for over an hour",
+            ),
+            (62, None, None, ""),
+            (63, Some("maintenance"), None, ""),
+        ] {
+            let route = RouteOverview {
+                place: "a.test/".into(),
+                own_answer: own_answer.map(String::from),
+                failing_path: failing_path.map(String::from),
+                ..RouteOverview::default()
+            };
+            let overview = Overview { routes: vec![route], ..Overview::default() };
+
+            let causes = outages.causes(&overview, start + Duration::from_secs(60 * minute));
+            assert_eq!(String::from_iter(causes.into_values()), expected, "minute {minute}");
+        }
+    }
 }
