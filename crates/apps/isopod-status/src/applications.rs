@@ -20,6 +20,8 @@ pub(crate) struct Flaw {
     /// Its identity within the application.
     pub(crate) key: String,
     pub(crate) cause: Cause,
+    /// Whether a part of the application does not run because of it.
+    pub(crate) is_outage: bool,
 }
 
 /// Returns whether an application is meant to run on this engine. `all` lists the engine's containers.
@@ -42,7 +44,7 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
             let advice = "Run `isopod up` in its folder. If it is no longer needed, take it out of the \
                           file first, or run `isopod down`.";
             let cause = Cause::new(format!("its service {name} has no container"), advice);
-            flaws.push(Flaw { key: format!("service {name}"), cause });
+            flaws.push(Flaw { key: format!("service {name}"), cause, is_outage: true });
         }
     }
     // The first reviewed deployment sets `was_sent`, and asks for a decision on each such port.
@@ -64,7 +66,7 @@ fn open_data_ports(container: &Value) -> Vec<Flaw> {
             "Publish it as 127.0.0.1:{number}:…, or as 0.0.0.0:{number}:… if it must stay open, and \
              run `isopod up`."
         );
-        Flaw { key: format!("port {number}"), cause: Cause::new(problem, advice) }
+        Flaw { key: format!("port {number}"), cause: Cause::new(problem, advice), is_outage: false }
     };
     ports.map(|port| flaw(port.public_port)).collect()
 }
@@ -95,7 +97,7 @@ pub(crate) fn failed_release(application: &Application) -> Option<Flaw> {
         Some(check) if is_start_failure => format!("{serving}{check} Then run `isopod up` again."),
         _ => format!("{serving}Correct the cause, and run `isopod up` again."),
     };
-    Some(Flaw { key: "release".into(), cause: Cause::new(problem, advice) })
+    Some(Flaw { key: "release".into(), cause: Cause::new(problem, advice), is_outage: false })
 }
 
 /// Describes the release that runs, and how it differs from the last good one before it.

@@ -3,21 +3,28 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
+use isopod_app_cluster::{Address, Deployed, Reach};
 use isopod_command::Parsed;
-use isopod_diagnosis::Report;
+use isopod_diagnosis::{Cause, Problem, Report};
 use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
 use crate::connection::Connection;
 use crate::parts::ask_json;
 use crate::request::Outcome;
-use crate::{cluster, url};
+use crate::{applications, cluster, url};
 
 const PROJECT_LABEL: &str = "isopod.io/project";
 const KINDS: &str = "deployments,statefulsets,daemonsets,cronjobs,ingresses";
 
-/// The workloads and Ingresses of a project.
-pub(crate) struct ClusterApplication(Vec<Value>);
+/// A project on the cluster.
+pub(crate) struct ClusterApplication {
+    name: String,
+    /// Its workloads and Ingresses.
+    objects: Vec<Value>,
+    /// The kubeconfig of the local server, if the user has none.
+    kubeconfig: Option<String>,
+}
 
 impl ClusterApplication {
     /// Looks for a project in the cluster that `isopod kubectl` would use.
@@ -35,10 +42,12 @@ impl ClusterApplication {
 
         // The name is only a guess, so a cluster that cannot be asked leaves the engine's answer.
         let objects = items(&ask_json(&words).ok()?["items"]).to_vec();
-        (!objects.is_empty()).then_some(Self(objects))
+        let kubeconfig = connection.iter().find_map(|word| word.strip_prefix("--kubeconfig="));
+        let kubeconfig = kubeconfig.map(String::from);
+        (!objects.is_empty()).then(|| Self { name: name.to_owned(), objects, kubeconfig })
     }
 
-    /// Follows a request to each of its domains, and examines its namespace.
+    /// Follows a request to each of its domains, and examines its namespace and its record.
     pub(crate) async fn explain(&self, flags: &Parsed, connection: &Connection) -> Result<Report> {
         let mut report = Report::default();
         for address in self.urls() {
@@ -47,23 +56,55 @@ impl ClusterApplication {
 
             // An API need not serve its root.
             path.problems.retain(|it| it.problem != Outcome::Status(404).describe());
+            let maintenance = Outcome::Maintenance.describe();
+            if path.hops.last().is_some_and(|hop| hop.detail.starts_with(&maintenance)) {
+                let advice =
+                    format!("`isopod cluster proxy maintenance off {}` ends that.", self.name);
+                path.add(Cause::new(maintenance, advice).of(&address));
+            }
             if path.problems.is_empty() || !report.hops.is_empty() {
                 path.hops.clear();
             }
             report.merge(path);
         }
 
-        let namespaces = self.0.iter().map(|object| text(&object["metadata"]["namespace"]));
+        let namespaces = self.objects.iter().map(|object| text(&object["metadata"]["namespace"]));
         for namespace in namespaces.collect::<BTreeSet<_>>() {
             let survey = cluster::diagnose(flags, &[format!("--namespace={namespace}")])?;
             report.merge(survey.context("the cluster has stopped")?);
+
+            match self.failed_release(namespace).await {
+                Ok(problem) => {
+                    report.check("releases");
+                    report.problems.extend(problem);
+                }
+                Err(error) => report.skip(format!("its releases: {error:#}")),
+            }
         }
         Ok(report)
     }
 
+    /// Returns the failure of its last release, or of reading its record.
+    async fn failed_release(&self, namespace: &str) -> Result<Option<Problem>> {
+        let address = Address {
+            kubeconfig: self.kubeconfig.clone(),
+            namespace: Some(namespace.to_owned()),
+            ..Address::default()
+        };
+        let deployed = Deployed::find(address, Reach::Named, &self.name, &[]).await?;
+        let cause = match deployed.context("no cluster of isopod is known here")?.record {
+            Ok(application) => applications::failed_release(&application).map(|flaw| flaw.cause),
+            Err(reason) => Some(Cause::new(
+                format!("its record cannot be read: {reason}"),
+                "Check your rights, or restore the application from a backup.",
+            )),
+        };
+        Ok(cause.map(|cause| cause.of(format!("compose/{}", self.name))))
+    }
+
     fn urls(&self) -> BTreeSet<String> {
         let mut urls = BTreeSet::new();
-        for spec in self.0.iter().filter(|it| it["kind"] == "Ingress").map(|it| &it["spec"]) {
+        for spec in self.objects.iter().filter(|it| it["kind"] == "Ingress").map(|it| &it["spec"]) {
             let scheme = if items(&spec["tls"]).is_empty() { "http" } else { "https" };
             for rule in items(&spec["rules"]) {
                 let host = text(&rule["host"]);

@@ -10,6 +10,8 @@ use isopod_yaml::lenient::text;
 use serde_json::{Value, json};
 
 use crate::engine::in_time;
+use crate::proxy::SiteFault;
+use crate::sites::Sites;
 use crate::status::{Fault, Report, State, count};
 use crate::{applications, sites};
 
@@ -26,10 +28,9 @@ pub(crate) struct Evidence {
     jobs: Vec<isopod_compose::jobs::Job>,
     /// The reason why a record cannot be read, by the application's name.
     unreadable: BTreeMap<String, String>,
-    /// The routes that fail, each with its service as [`sites::service_of`] names it.
-    routes: Vec<(String, Fault)>,
+    routes: Vec<SiteFault>,
     /// The failure of the last backup, which concerns every application.
-    pub(crate) failed_backup: Option<String>,
+    pub(crate) failed_backup: Option<Fault>,
     /// The reason why `ailments` or `applications` could not be gathered.
     gap: Option<String>,
 }
@@ -48,25 +49,14 @@ impl Evidence {
             let listing = listing?;
             evidence.applications = listing.records;
             evidence.unreadable = listing.unreadable;
-            evidence.jobs = crate::jobs::on_engine(client, &evidence.all).await?;
+            evidence.jobs = crate::jobs::on_engine(client, None, &evidence.all).await?;
             Ok(())
         };
         if let Err(error) = in_time(inspect).await {
             evidence.gap = Some(isopod_base::chain(error.as_ref()).to_string());
         }
 
-        // The proxy knows more of a failure than one request shows, so its report comes first.
-        evidence.routes = crate::proxy::route_faults(client).await;
-        for visit in sites::visit(client, &Vec::from_iter(&evidence.all)).await {
-            let is_known = evidence.routes.iter().any(|(_, fault)| fault.key == visit.route.url);
-            if let Some(outcome) = visit.failure().filter(|_| !is_known) {
-                let line = format!("{}: {}", visit.route.url, outcome.describe());
-                evidence
-                    .routes
-                    .push((visit.route.service.clone(), Fault::new(&visit.route.url, line)));
-            }
-        }
-        evidence.routes.extend(crate::proxy::failed_orders(client).await);
+        evidence.routes = Sites::examine(client, &Vec::from_iter(&evidence.all), true).await.faults;
         evidence
     }
 
@@ -74,8 +64,8 @@ impl Evidence {
     pub(crate) fn proxy_faults(&self) -> impl Iterator<Item = Fault> {
         let has_container =
             |service: &str| self.all.iter().any(|it| sites::service_of(it) == service);
-        let orphans = self.routes.iter().filter(move |(service, _)| !has_container(service));
-        orphans.map(|(_, fault)| fault.clone())
+        let orphans = self.routes.iter().filter(move |it| !has_container(&it.service));
+        orphans.map(|it| it.fault.clone())
     }
 
     pub(crate) fn containers(&self, program: &str) -> Option<Report> {
@@ -86,7 +76,8 @@ impl Evidence {
 
             let ailment = self.ailment(container).filter(|it| !it.is_of_project);
             let line = ailment.map(|it| format!("{name} {}: {explain}", it.predicate));
-            faults.extend(line.map(|line| Fault::new(name, line)));
+            let incident = || outage_of(label(container, labels::PROJECT).unwrap_or(name));
+            faults.extend(line.map(|line| Fault::new(name, line).of_incident(incident())));
             faults.extend(self.route_faults(|service| service == name, &explain));
         }
 
@@ -107,10 +98,11 @@ impl Evidence {
             let explain = format!("{program} explain compose/{name}");
 
             let mut own = Vec::new();
-            if self.is_degraded(members) {
+            if self.is_degraded(name, members) {
                 // If all of them run, the count alone would read like good news.
                 let remark = if running == members.len() { ", but with a fault" } else { "" };
-                own.push(Fault::new(*name, format!("{line}{remark}: {explain}")));
+                let fault = Fault::new(*name, format!("{line}{remark}: {explain}"));
+                own.push(fault.of_incident(outage_of(name)));
             }
             own.extend(self.application_faults(name, &explain));
             own.extend(crate::jobs::faults(&self.jobs, name, program));
@@ -132,7 +124,8 @@ impl Evidence {
 
         // One line for all makes one alert.
         if let Some(failure) = self.failed_backup.as_ref().filter(|_| !unsaved.is_empty()) {
-            faults.push(Fault::new("backup", format!("{}: {failure}", unsaved.join(", "))));
+            let line = format!("{}: {}", unsaved.join(", "), failure.line);
+            faults.push(Fault { key: "backup".to_owned(), line, ..failure.clone() });
         }
 
         let mut report =
@@ -158,17 +151,13 @@ impl Evidence {
         members
     }
 
-    fn is_degraded(&self, members: &[&Value]) -> bool {
-        if members.iter().any(|it| self.ailment(it).is_some()) {
-            return true;
-        }
+    fn is_degraded(&self, project: &str, members: &[&Value]) -> bool {
+        members.iter().any(|it| self.ailment(it).is_some())
+            || !left_behind(members, self.record(project)).is_empty()
+    }
 
-        // A project without a running container may have been stopped on purpose.
-        let is_missing = |it: &&Value| {
-            !is_running(it)
-                && (self.kind(it) == Some(ServiceKind::Server) || !has_finished(it, members))
-        };
-        members.iter().any(|it| is_running(it)) && members.iter().any(is_missing)
+    fn record(&self, project: &str) -> Option<&Application> {
+        self.applications.iter().find(|application| application.name == project)
     }
 
     /// Returns a container's fault. A scheduled run is judged with its job.
@@ -177,29 +166,21 @@ impl Evidence {
         ailment.filter(|_| !crate::jobs::is_scheduled(container))
     }
 
-    /// Returns the kind that the current release records for a container's service.
-    fn kind(&self, container: &Value) -> Option<ServiceKind> {
-        let project = label(container, labels::PROJECT)?;
-        let release = self.applications.iter().find(|it| it.name == project)?.current_release()?;
-        Some(release.services.get(label(container, labels::SERVICE)?)?.policy.kind)
-    }
-
     fn application_faults(&self, name: &str, explain: &str) -> Vec<Fault> {
-        let record = self.applications.iter().filter(|application| application.name == name);
+        let record = self.record(name).into_iter();
         let flaws = record.flat_map(|application| applications::flaws(application, &self.all));
-        flaws
-            .map(|flaw| {
-                Fault::new(
-                    format!("{name}: {}", flaw.key),
-                    format!("{name}: {}: {explain}", flaw.cause.problem),
-                )
-            })
-            .collect()
+        let fault = |flaw: applications::Flaw| {
+            let line = format!("{name}: {}: {explain}", flaw.cause.problem);
+            let incident = flaw.is_outage.then(|| outage_of(name));
+            Fault { incident, ..Fault::new(format!("{name}: {}", flaw.key), line) }
+        };
+        flaws.map(fault).collect()
     }
 
     fn route_faults(&self, is_own: impl Fn(&str) -> bool, explain: &str) -> Vec<Fault> {
-        let own = self.routes.iter().filter(|(service, _)| is_own(service));
-        own.map(|(_, fault)| Fault::new(&fault.key, format!("{}: {explain}", fault.line))).collect()
+        let own = self.routes.iter().filter(|it| is_own(&it.service)).map(|it| &it.fault);
+        own.map(|fault| Fault { line: format!("{}: {explain}", fault.line), ..fault.clone() })
+            .collect()
     }
 
     /// Keeps containers and projects that could not be inspected from looking healthy.
@@ -213,6 +194,34 @@ impl Evidence {
         }
         report
     }
+}
+
+/// Returns the incident of the faults by which a project, or a container without one, does not work.
+pub(crate) fn outage_of(application: &str) -> String {
+    format!("outage of {application}")
+}
+
+/// Returns the containers of a project's services that should run like the others, and do not. A project
+/// without a running container may have been stopped on purpose.
+pub(crate) fn left_behind<'a>(
+    members: &[&'a Value],
+    record: Option<&Application>,
+) -> Vec<&'a Value> {
+    let is_service =
+        |it: &&Value| label(it, labels::ONE_OFF) != Some("True") && !crate::jobs::is_scheduled(it);
+    let members = Vec::from_iter(members.iter().copied().filter(is_service));
+    if !members.iter().any(|it| is_running(it)) {
+        return Vec::new();
+    }
+
+    let kind = |container: &Value| {
+        let services = &record?.current_release()?.services;
+        Some(services.get(label(container, labels::SERVICE)?)?.policy.kind)
+    };
+    let is_missing = |it: &&Value| {
+        !is_running(it) && (kind(it) == Some(ServiceKind::Server) || !has_finished(it, &members))
+    };
+    members.iter().copied().filter(is_missing).collect()
 }
 
 fn label<'a>(container: &'a Value, key: &str) -> Option<&'a str> {
@@ -239,6 +248,8 @@ fn has_finished(container: &Value, members: &[&Value]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use isopod_client::api::ProxyRoute;
+
     use super::*;
 
     /// Returns the project `shop` with the services `web` and `job`.
@@ -297,10 +308,10 @@ mod tests {
     fn a_project_whose_containers_run_is_degraded_by_an_ailment_or_a_route() {
         let mut evidence = shop(["Up 1 hour", "Up 1 hour"]);
         let fault = Fault::plain("https://a.test/: GET answers 502".into());
-        evidence.routes = vec![("shop2/web".into(), fault.clone())];
+        evidence.routes = vec![SiteFault::new("shop2/web", fault.clone(), "")];
         assert_eq!(project_state(&evidence), State::Running);
 
-        evidence.routes = vec![("shop/web".into(), fault)];
+        evidence.routes = vec![SiteFault::new("shop/web", fault, "")];
         let notes = evidence.projects("isopod").expect("a report").notes;
         assert_eq!(notes, ["https://a.test/: GET answers 502: isopod explain compose/shop"]);
 
@@ -316,9 +327,33 @@ mod tests {
     }
 
     #[test]
+    fn a_crash_raises_one_alert() {
+        let mut evidence = shop(["Restarting (1) now", "Up 1 hour"]);
+        evidence.ailments.push(Ailment {
+            container: "shop-web-1".into(),
+            predicate: "keeps restarting".into(),
+            is_of_project: false,
+        });
+        for url in ["https://a.test/", "https://b.test/"] {
+            let route =
+                ProxyRoute { url: url.into(), service: "shop/web".into(), ..ProxyRoute::default() };
+            evidence.routes.push(SiteFault::of_requests(&route, format!("{url} is down")));
+        }
+
+        let reports = [evidence.containers("isopod"), evidence.projects("isopod")]
+            .map(|it| it.expect("a report"));
+        assert_eq!(reports.each_ref().map(|it| it.faults.len()), [1, 3]);
+        let due = crate::monitor::Ledger::default().observe(&reports, 0, 0);
+        assert_eq!(
+            Vec::from_iter(due.iter().map(|alert| alert.line("a"))),
+            ["Problem on a: containers: shop-web-1 keeps restarting: isopod explain shop-web-1"]
+        );
+    }
+
+    #[test]
     fn a_failed_backup_degrades_each_application() {
         let mut evidence = shop(["Up 1 hour"; 2]);
-        evidence.failed_backup = Some("the last backup failed".into());
+        evidence.failed_backup = Some(Fault::plain("the last backup failed".into()));
         evidence
             .applications
             .push(serde_json::from_value(json!({"name": "shop"})).expect("a record"));

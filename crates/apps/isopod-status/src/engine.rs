@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use crate::connection::Connection;
 use crate::containers::Evidence;
 use crate::parts::TIMEOUT;
-use crate::status::{Fault, Report, State, count};
+use crate::status::{Depth, Fault, Report, State, count};
 
 pub(crate) const CONTAINERS: &str = "/containers/json?all=1";
 
-pub(crate) async fn reports(flags: &Parsed) -> Vec<Report> {
-    examine(flags).await.unwrap_or_else(|error| {
+pub(crate) async fn reports(flags: &Parsed, depth: Depth) -> Vec<Report> {
+    examine(flags, depth).await.unwrap_or_else(|error| {
         vec![Report::new("engine", State::Unknown, isopod_base::chain(error.as_ref()).to_string())]
     })
 }
@@ -25,7 +25,7 @@ pub(crate) async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<
     result.map_err(|_| anyhow!("no answer within {} s", TIMEOUT.as_secs()))?
 }
 
-async fn examine(flags: &Parsed) -> Result<Vec<Report>> {
+async fn examine(flags: &Parsed, depth: Depth) -> Result<Vec<Report>> {
     let connection = Connection::from_flags(flags)?;
     let Ok(client) = connection.client() else {
         return Ok(vec![Report::stopped("engine"), Report::stopped("swarm")]);
@@ -34,31 +34,30 @@ async fn examine(flags: &Parsed) -> Result<Vec<Report>> {
 
     let ask = async {
         let info: Value = client.get("/info").await?;
-        let all: Vec<Value> = client.get(CONTAINERS).await?;
         let swarm = swarm(client, &info["Swarm"], program).await;
-        Ok((info, all, swarm))
+        Ok((info, swarm))
     };
-    let (info, all, swarm) = in_time(ask).await?;
+    let (info, swarm) = in_time(ask).await?;
+    if depth == Depth::WithoutContainers {
+        return Ok(vec![engine(client, &info, Vec::new()), swarm]);
+    }
+
+    let all = in_time(async { Ok(client.get(CONTAINERS).await?) }).await?;
     let mut evidence = Evidence::gather(client, all).await;
     evidence.failed_backup = crate::outlook::failed_backup(client, &info);
-    let engine = engine(client, &info, &evidence).await;
+    let engine = engine(client, &info, evidence.proxy_faults().collect());
 
     let reports =
         [Some(engine), evidence.containers(program), evidence.projects(program), Some(swarm)];
     Ok(reports.into_iter().flatten().collect())
 }
 
-async fn engine(client: &Client, info: &Value, evidence: &Evidence) -> Report {
+fn engine(client: &Client, info: &Value, faults: Vec<Fault>) -> Report {
     let place = client.endpoint.to_string();
     let images = info["Images"].as_u64().unwrap_or(0) as usize;
     let summary =
         format!("{} at {place}, {}", text(&info["ServerVersion"]), count(images, "image"));
     let details = json!({"version": info["ServerVersion"], "host": place, "images": images});
-
-    let failure = crate::proxy::failure(client).await;
-    let mut faults =
-        Vec::from_iter(failure.map(|why| Fault::new("proxy", format!("its proxy is down: {why}"))));
-    faults.extend(evidence.proxy_faults());
 
     let mut report = Report::running("engine", summary, faults, details);
     if matches!(client.endpoint, Endpoint::Unix(_)) {

@@ -1,24 +1,27 @@
 //! `isopod explain` for containers, compose services, URLs and the whole machine.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
 use isopod_client::Client;
-use isopod_client::api::apps::Application;
+use isopod_client::api::apps::{Application, Listing, Lookup};
 use isopod_command::output::{print_json, sanitize, stderr, stdout};
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
 use isopod_compose::jobs::Job;
 use isopod_diagnosis::{Cause, Report};
-use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine};
+use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine, name_of};
 use serde_json::Value;
 
 use crate::cluster_application::ClusterApplication;
 use crate::connection::Connection;
+use crate::monitor::SiteProbe;
+use crate::status::Fault;
 use crate::{
-    Action, FLAGS, applications, block_on, cluster, engine, missing, outlook, sites, url,
-    wants_json,
+    Action, FLAGS, applications, block_on, cluster, containers, engine, machine, missing, outlook,
+    sites, url, wants_json,
 };
 
 const CLUSTER_FLAGS: &[Flag] = &[
@@ -40,7 +43,7 @@ pub(crate) static COMMAND: Action = Action {
     ],
     flags: &[FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |_, flags| block_on(run(&flags)).map(|()| 0),
+    run: |site, flags| block_on(run(&flags, site)).map(|()| 0),
     ..Action::DEFAULT
 };
 
@@ -82,11 +85,15 @@ fn is_on_engine(flags: &Parsed, subject: &Subject) -> bool {
     // The engine's command reports flags that are wrong.
     let Ok(connection) = Connection::from_flags(flags) else { return true };
 
-    let list = async { Ok(connection.client()?.get::<Vec<Value>>(engine::CONTAINERS).await?) };
-    match block_on(list) {
-        Ok(all) => !subject.select(&all).is_empty() || missing::find(subject, &all).is_some(),
-        Err(_) => connection.is_named,
-    }
+    let look = async {
+        let client = connection.client()?;
+        if !subject.select(&subject.list_related(client).await?).is_empty() {
+            return Ok(true);
+        }
+        let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
+        Ok(missing::find(subject, &all).is_some())
+    };
+    block_on(look).unwrap_or(connection.is_named)
 }
 
 fn is_url(operand: &str) -> bool {
@@ -97,7 +104,7 @@ fn names_cluster(flags: &Parsed) -> bool {
     cluster::CONNECTION_FLAGS.iter().any(|name| flags.given(name))
 }
 
-async fn run(flags: &Parsed) -> Result<()> {
+async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     let is_json = wants_json(flags)?;
     let connection = Connection::from_flags(flags)?;
     if let Some(operand) = flags.operands.iter().find(|operand| is_url(operand)) {
@@ -109,7 +116,7 @@ async fn run(flags: &Parsed) -> Result<()> {
 
     let mut reports = Vec::new();
     if flags.operands.is_empty() {
-        reports = everything(flags, &connection).await?;
+        reports = everything(flags, &connection, site).await?;
         for line in reports.iter().flat_map(|(_, report)| report.warnings(is_json)) {
             writeln!(stderr(), "{}", sanitize(&line))?;
         }
@@ -161,18 +168,23 @@ fn check_no_cluster_is_meant(flags: &Parsed, connection: &Connection) -> Result<
 
 /// Prints the last release of each application to which a subject's containers belong.
 async fn print_last_changes(client: &Client, subject: &Subject) -> Result<()> {
-    let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
-    let selected = subject.select(&all);
+    let listed = subject.list_related(client).await?;
+    let selected = subject.select(&listed);
 
-    // The report has noted records that cannot be read.
-    let records = client.apps().list_readable().await.unwrap_or_default().records;
-    for application in records.iter().filter(|it| applications::is_deployed(it, &all)) {
-        let has_member = selected.iter().any(|it| it["Labels"][PROJECT_LABEL] == application.name);
-        if let Some(line) = applications::last_change(application).filter(|_| has_member) {
+    for project in BTreeSet::from_iter(selected.iter().filter_map(|it| project_of(it))) {
+        // The report has noted a record that cannot be read.
+        if let Ok(Lookup::Known(application)) = client.apps().find(project).await
+            && applications::is_deployed(&application, &listed)
+            && let Some(line) = applications::last_change(&application)
+        {
             writeln!(stdout(), "{}", sanitize(&line))?;
         }
     }
     Ok(())
+}
+
+fn project_of(container: &Value) -> Option<&str> {
+    container["Labels"][PROJECT_LABEL].as_str()
 }
 
 async fn named(connection: &Connection, operand: &str) -> Result<Report> {
@@ -189,46 +201,91 @@ async fn named(connection: &Connection, operand: &str) -> Result<Report> {
 
 /// Examines a subject's containers, requests their domains, and reads their applications' records.
 async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<Report>> {
-    let all = client.get::<Vec<Value>>(engine::CONTAINERS).await?;
-    let selected = subject.select(&all);
+    let is_all = *subject == Subject::All;
+    let listed = subject.list_related(client).await?;
+    let selected = subject.select(&listed);
 
-    let mut report = examine(client, subject).await?;
+    let mut report = examine(client, subject, &listed).await?;
     if let Some(report) = &mut report {
-        sites::explain(client, &selected, report).await?;
+        sites::explain(client, &selected, is_all, report).await?;
+    }
+    if !is_all && subject.project().is_none() {
+        return Ok(report);
     }
 
     // A record that cannot be read must not hide what the containers show.
     let mut skip = |why: String| report.iter_mut().for_each(|report| report.skip(&why));
-    let listing = client.apps().list_readable().await.unwrap_or_else(|error| {
-        skip(format!("the records of applications: {}", isopod_base::chain(&error)));
-        Default::default()
+    let listing = records(client, subject).await.unwrap_or_else(|error| {
+        skip(format!("the records of applications: {error:#}"));
+        Listing::default()
     });
-    let jobs = crate::jobs::on_engine(client, &all).await.unwrap_or_else(|error| {
-        skip(format!("the runs of jobs: {error:#}"));
-        Vec::new()
-    });
-    for (name, reason) in &listing.unreadable {
-        skip(format!("the record of {name}: {reason}"));
+    let jobs =
+        crate::jobs::on_engine(client, subject.project(), &listed).await.unwrap_or_else(|error| {
+            skip(format!("the runs of jobs: {error:#}"));
+            Vec::new()
+        });
+
+    let deployed = listing.records.iter().filter(|it| applications::is_deployed(it, &listed));
+    for application in deployed {
+        // For the whole machine, the part `backup` speaks for itself.
+        let failed_backup = if is_all { None } else { failed_backup(client).await };
+        let report = report.get_or_insert_default();
+        add_application(report, application, &listed, &jobs, failed_backup.as_ref());
     }
-
-    // A limited socket need not answer, and has no backups to show.
-    let info = client.get::<Value>("/info").await.unwrap_or_default();
-    let failed_backup = outlook::failed_backup(client, &info);
-
-    for application in listing.records.iter().filter(|it| applications::is_deployed(it, &all)) {
-        let is_whole = match subject {
-            Subject::All => true,
-            Subject::Compose(project, None) | Subject::Name(project) => {
-                *project == application.name
-            }
-            Subject::Compose(..) | Subject::Container(_) => false,
-        };
-        if is_whole {
-            let report = report.get_or_insert_default();
-            add_application(report, application, &all, &jobs, failed_backup.as_ref());
-        }
+    for (name, reason) in &listing.unreadable {
+        let problem = format!("its record cannot be read, so no release can begin: {reason}");
+        let cause =
+            Cause::new(problem, "Repair the file, or restore the application from a backup.");
+        report.get_or_insert_default().add(cause.of(format!("compose/{name}")));
+    }
+    if let Some(report) = &mut report {
+        add_stopped_services(report, &selected, &listing.records);
     }
     Ok(report)
+}
+
+/// Reads the record of the subject's project, or all records.
+async fn records(client: &Client, subject: &Subject) -> Result<Listing> {
+    let Some(name) = subject.project() else { return Ok(client.apps().list_readable().await?) };
+
+    let mut listing = Listing::default();
+    match client.apps().find(name).await {
+        Ok(Lookup::Known(application)) => listing.records.push(*application),
+        Ok(Lookup::Unknown | Lookup::Unsupported) => {}
+        Err(error) if error.status() == Some(500) => {
+            listing.unreadable.insert(name.to_owned(), isopod_base::chain(&error).to_string());
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(listing)
+}
+
+async fn failed_backup(client: &Client) -> Option<Fault> {
+    // A limited socket need not answer, and has no backups to show.
+    let info = client.get::<Value>("/info").await.ok()?;
+    outlook::failed_backup(client, &info)
+}
+
+/// Adds the containers for which `status` degrades their project, unless they have a problem already.
+/// Only the record tells a server that has exited with 0 from a job.
+fn add_stopped_services(report: &mut Report, selected: &[&Value], records: &[Application]) {
+    let mut projects = BTreeMap::<&str, Vec<&Value>>::new();
+    for container in selected {
+        if let Some(project) = project_of(container) {
+            projects.entry(project).or_default().push(container);
+        }
+    }
+
+    for (project, members) in projects {
+        let record = records.iter().find(|application| application.name == project);
+        for name in containers::left_behind(&members, record).into_iter().map(name_of) {
+            let object = format!("container/{name}");
+            if report.problems.iter().all(|problem| problem.object != object) {
+                let problem = "it is stopped while the rest of its project runs";
+                report.add(Cause::new(problem, format!("Run `isopod start {name}`.")).of(object));
+            }
+        }
+    }
 }
 
 /// Adds the problems of an application as a whole: of its releases, its jobs and its backup.
@@ -237,7 +294,7 @@ fn add_application(
     application: &Application,
     all: &[Value],
     jobs: &[Job],
-    failed_backup: Option<&String>,
+    failed_backup: Option<&Fault>,
 ) {
     let name = &application.name;
     report.check("releases");
@@ -253,14 +310,16 @@ fn add_application(
 
     if let Some(failure) = failed_backup {
         let advice = "Correct the cause, and run the backup again. Keep the earlier backups.";
-        report.add(Cause::new(failure, advice).of("backup"));
+        report.add(Cause::new(&failure.line, advice).of("backup"));
     }
 }
 
-/// Examines the engine and the cluster, whichever of them is there. Those with problems come first.
+/// Examines the engine and the cluster, whichever of them is there, and the machine's other parts.
+/// Those with problems come first.
 async fn everything(
     flags: &Parsed,
     connection: &Connection,
+    site: SiteProbe,
 ) -> Result<Vec<(&'static str, Report)>> {
     let mut reports = Vec::new();
     if let Ok(client) = connection.client() {
@@ -287,6 +346,10 @@ async fn everything(
     if reports.is_empty() {
         connection.client()?;
     }
+
+    let known = Vec::from_iter(reports.iter().flat_map(|(_, report)| &report.problems));
+    let others = machine::explain(flags, connection, site, &known)?;
+    reports.push(("machine", others));
     reports.sort_by_key(|(_, report)| report.problems.is_empty());
     Ok(reports)
 }

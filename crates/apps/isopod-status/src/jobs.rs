@@ -13,12 +13,21 @@ pub(crate) fn is_scheduled(container: &Value) -> bool {
     container["Labels"][SCHEDULE_LABEL].is_string()
 }
 
-/// Returns the engine's jobs. `all` lists its containers.
-pub(crate) async fn on_engine(client: &Client, all: &[Value]) -> Result<Vec<Job>> {
+/// Returns the jobs of one project, or of all. `all` lists at least their containers.
+pub(crate) async fn on_engine(
+    client: &Client,
+    project: Option<&str>,
+    all: &[Value],
+) -> Result<Vec<Job>> {
     if !all.iter().any(is_scheduled) {
         return Ok(Vec::new());
     }
-    Ok(jobs::list(client, "").await?.into_iter().flatten().map(|history| history.job).collect())
+    Ok(jobs::list(client, project.unwrap_or_default())
+        .await?
+        .into_iter()
+        .flatten()
+        .map(|history| history.job)
+        .collect())
 }
 
 /// Returns the faults of one project's jobs.

@@ -42,7 +42,8 @@ pub(crate) async fn explain(client: &Client, project: &Project, service: &str) -
     let mut failed = Vec::new();
     for other in ordered(project, &[service.to_owned()], false) {
         let subject = Subject::Compose(project.name.clone(), Some(other.name.clone()));
-        let own = examine(client, &subject).await?.unwrap_or_default();
+        let listed = subject.list_related(client).await?;
+        let own = examine(client, &subject, &listed).await?.unwrap_or_default();
         failed.extend((!own.problems.is_empty()).then_some(other.name.as_str()));
         report.merge(own);
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 pub use crate::alerts::ledger::{Alert, Ledger};
 pub use crate::alerts::webhook::Webhook;
 use crate::processes::Process;
-use crate::status::{self, Fault, Machine, Report, State};
+use crate::status::{self, Depth, Fault, Machine, Report, State};
 use crate::{alerts, cluster, outlook};
 
 /// The variable with the `ssh://` URL by which a client has reached this machine.
@@ -62,7 +62,8 @@ impl From<SitePart> for Report {
 impl Findings {
     /// Examines what only this machine can see.
     pub fn of_machine() -> Result<Self> {
-        status::collect(&Parsed::default(), &Machine::Local, cluster::member_report).map(Self)
+        status::collect(&Parsed::default(), &Machine::Local, cluster::member_report, Depth::Monitor)
+            .map(Self)
     }
 
     /// Examines what every server of the cluster sees alike.

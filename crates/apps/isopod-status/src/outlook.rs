@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use isopod_base::times::Timestamp;
-use isopod_base::units::human_size;
+use isopod_base::units::{human_duration, human_size};
 use isopod_client::{Client, Endpoint};
 use isopod_command::output::ago;
 use isopod_diagnosis::{Certificate, Usage};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::status::{Fault, Report, State, count};
+use crate::forecast::{History, Sample};
+use crate::status::{Depth, Fault, Report, State, count};
 
 /// The kubelet evicts pods from this use on.
 const DISK_PERCENT_MAX: u64 = 90;
@@ -25,28 +27,61 @@ const BACKUP_FORMAT: u32 = 1;
 const BACKUP_AGE_MAX_S: u64 = 48 * 60 * 60;
 const LATE_BACKUP: &str = "late";
 
+/// A file system, by a directory on it.
+struct Disk<'a> {
+    path: &'a Path,
+    usage: Usage,
+    /// The time until it is full, if that is near.
+    time_left: Option<Duration>,
+}
+
 /// Reports the file systems that hold the data of the running parts.
-pub(crate) fn disk(parts: &[Report]) -> Option<Report> {
+pub(crate) fn disk(parts: &[Report], depth: Depth) -> Option<Report> {
     let mut devices = BTreeSet::new();
     let directories = parts.iter().flat_map(|part| &part.directories);
     let distinct =
         directories.filter(|path| path.metadata().is_ok_and(|it| devices.insert(it.dev())));
-    disk_report(&Vec::from_iter(
-        distinct.filter_map(|path| Some((path.as_path(), Usage::of(path)?))),
-    ))
+
+    let mut history = History::load();
+    let mut disks = Vec::new();
+    let mut has_new_sample = false;
+    for (path, usage) in distinct.filter_map(|path| Some((path, Usage::of(path)?))) {
+        let sample = Sample::now(usage.available_bytes);
+        disks.push(Disk { path, usage, time_left: history.time_left(path, sample) });
+        has_new_sample |= history.add(path, sample);
+    }
+
+    let mut report = disk_report(&disks)?;
+    if depth == Depth::Monitor
+        && has_new_sample
+        && let Err(error) = history.save()
+    {
+        report.notes.push(format!("its growth cannot be recorded: {error:#}"));
+    }
+    Some(report)
 }
 
-fn disk_report(disks: &[(&Path, Usage)]) -> Option<Report> {
-    let describe = |(path, usage): &(&Path, Usage)| {
+fn disk_report(disks: &[Disk<'_>]) -> Option<Report> {
+    let describe = |Disk { path, usage, time_left }: &Disk<'_>| {
         let free = human_size(usage.available_bytes);
-        format!("{} is {}% full, {free} free", path.display(), usage.percent())
+        let forecast = time_left.map(|left| {
+            format!(", and at this rate full in {}", human_duration(left).to_lowercase())
+        });
+        format!(
+            "{} is {}% full, {free} free{}",
+            path.display(),
+            usage.percent(),
+            forecast.unwrap_or_default()
+        )
     };
-    let summary = describe(disks.iter().max_by_key(|(_, usage)| usage.percent())?);
-    let filling = disks.iter().filter(|(_, usage)| usage.percent() >= DISK_PERCENT_MAX);
-    let faults = filling.map(|disk| {
-        Fault::new(disk.0.to_string_lossy(), format!("{}: isopod system df", describe(disk)))
+    let summary = describe(disks.iter().max_by_key(|disk| disk.usage.percent())?);
+
+    let is_filling =
+        |it: &&Disk<'_>| it.usage.percent() >= DISK_PERCENT_MAX || it.time_left.is_some();
+    let faults = disks.iter().filter(is_filling).map(|disk| {
+        Fault::new(disk.path.to_string_lossy(), format!("{}: isopod system df", describe(disk)))
     });
-    let details = disks.iter().map(|(path, usage)| {
+    let details = disks.iter().map(|Disk { path, usage, .. }| {
         json!({"path": path.to_string_lossy(), "percent": usage.percent(), "availableBytes": usage.available_bytes})
     });
     Some(Report::running("disk", summary, faults.collect(), details.collect()))
@@ -86,7 +121,8 @@ fn certificate_fault(certificate: &Certificate, now: Timestamp) -> Option<Fault>
     };
     let name = format!("{} ({})", certificate.domains.join(", "), certificate.source);
     let cause = certificate.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    Some(Fault::new(&name, format!("{name} {problem}{cause}")))
+    let fault = Fault::new(&name, format!("{name} {problem}{cause}"));
+    Some(fault.of_incident(format!("certificate of {}", certificate.domains.join(", "))))
 }
 
 /// The file in which `isopod backup` records its last runs.
@@ -140,7 +176,7 @@ fn unfinished_restore(directory: &Path) -> Option<Fault> {
     let has_ended = mark.exists() && ["command", "lock"].into_iter().all(is_free);
     has_ended.then(|| {
         let line = format!("a restore is unfinished: run it again, or delete {}", mark.display());
-        Fault::new("restore", line)
+        Fault::new("restore", line).of_incident("restore")
     })
 }
 
@@ -164,12 +200,12 @@ pub(crate) fn last_backup_s() -> Option<i64> {
 
 /// Returns the failure of the last backup of an engine, from its `/info`. A backup is of all its
 /// applications, and only its own machine has the record.
-pub(crate) fn failed_backup(client: &Client, info: &Value) -> Option<String> {
+pub(crate) fn failed_backup(client: &Client, info: &Value) -> Option<Fault> {
     let is_local = matches!(client.endpoint, Endpoint::Unix(_));
     if !is_local || Path::new(info["DockerRootDir"].as_str()?) != data_root() {
         return None;
     }
-    backup()?.faults.into_iter().find(|fault| fault.key != LATE_BACKUP).map(|fault| fault.line)
+    backup()?.faults.into_iter().find(|fault| fault.key != LATE_BACKUP)
 }
 
 fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result<Report> {
@@ -191,13 +227,13 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
             let run = record.last_failure.as_ref()?;
             Some(format!("the last backup failed {}: {}", when(run), run.message))
         });
-    let mut faults = Vec::from_iter(line.map(|it| Fault::new("last", it)));
+    let mut faults = Vec::from_iter(line.map(|it| Fault::new("last", it).of_incident("backup")));
 
     match &record.last_verification {
         Some(run) if run.passed => summary += &format!("; verified {}", when(run)),
         Some(run) => {
             let line = format!("the last verification failed {}: {}", when(run), run.message);
-            faults.push(Fault::new("verification", line));
+            faults.push(Fault::new("verification", line).of_incident("verification"));
         }
         None => {}
     }
@@ -211,7 +247,7 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
     if let Some(run) = record.last_success.as_ref().filter(is_late) {
         let advice = "check its schedule, or raise max-age where you have set the schedule";
         let line = format!("the last complete backup was {}: {advice}", when(run));
-        faults.push(Fault::new(LATE_BACKUP, line));
+        faults.push(Fault::new(LATE_BACKUP, line).of_incident("backup"));
     }
     Ok(Report::running("backup", summary, faults, details))
 }
@@ -246,8 +282,20 @@ mod tests {
                 available_inodes: 100,
                 ..Usage::default()
             };
-            assert_eq!(disk_report(&[(Path::new("/d"), usage)]).map(|it| it.state), Some(expected));
+            let disk = Disk { path: Path::new("/d"), usage, time_left: None };
+            assert_eq!(disk_report(&[disk]).map(|it| it.state), Some(expected));
         }
+    }
+
+    #[test]
+    fn a_disk_that_will_soon_be_full_is_degraded() {
+        let usage = Usage { used_bytes: 1000, available_bytes: 1000, ..Usage::default() };
+        let disk =
+            Disk { path: Path::new("/d"), usage, time_left: Some(Duration::from_secs(50 * 3600)) };
+        assert_eq!(
+            disk_report(&[disk]).expect("a report").notes,
+            ["/d is 50% full, 1kB free, and at this rate full in 2 days: isopod system df"]
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! The requests go to the proxy's own address, so they need no DNS and never leave the server.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,15 +10,17 @@ use anyhow::Result;
 use futures_util::StreamExt;
 use isopod_base::times::Timestamp;
 use isopod_client::Client;
-use isopod_client::api::proxy::{ProxyAction, ProxyReport};
+use isopod_client::api::proxy::{ProxyHealth, ProxyQuery, ProxyReport};
 use isopod_client::api::{ProxyRoute, ProxyStatus};
 use isopod_compose::labels;
-use isopod_diagnosis::{Cause, HopState, Report, is_site_failure};
-use isopod_engine_diagnosis::{Entrance, NO_INDEX, name_of};
+use isopod_diagnosis::{Cause, HopState, Problem, Report, is_site_failure};
+use isopod_engine_diagnosis::{Entrance, Failures, NO_INDEX, name_of};
 use isopod_http::Url;
 use serde_json::Value;
 
+use crate::failed_requests::{self, FailedRequests};
 use crate::parts::TIMEOUT;
+use crate::proxy::{self, SiteFault};
 use crate::request::{Outcome, Proxy, Visitor};
 
 const CONCURRENT_VISITS: usize = 16;
@@ -27,16 +29,83 @@ const VISITS_TIMEOUT: Duration = Duration::from_secs(10);
 /// A site that has not answered in this time fails. One that had less time is only not checked.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// The state of some containers' sites. `status` and `explain` both judge by this.
+pub(crate) struct Sites {
+    visits: Vec<Visit>,
+    /// The faults of the proxy, and at most one of each route and each certificate.
+    pub(crate) faults: Vec<SiteFault>,
+}
+
 /// A route, and the answer to a request for it.
-pub(crate) struct Visit {
-    pub(crate) route: ProxyRoute,
+struct Visit {
+    route: ProxyRoute,
     /// `None` if its turn came too late, or the proxy cannot be reached from here.
-    pub(crate) outcome: Option<Outcome>,
+    outcome: Option<Outcome>,
+}
+
+impl Sites {
+    /// Requests the routes of these containers, and asks the proxy what other visitors have got.
+    /// Without `is_whole_site`, the routes of other containers are left out.
+    pub(crate) async fn examine(
+        client: &Client,
+        containers: &[&Value],
+        is_whole_site: bool,
+    ) -> Self {
+        let services =
+            BTreeSet::from_iter(containers.iter().map(|container| service_of(container)));
+        let query = ProxyQuery {
+            names: (!is_whole_site).then(|| services.iter().cloned().collect()),
+            health: true,
+        };
+
+        let mut visits = Vec::new();
+        let ask = async {
+            let before = proxy::report(client, &query).await?;
+            visits = visit(client, containers, &before).await;
+            // Our own requests may have shown the proxy that a site works again.
+            let is_troubled = |it: &ProxyHealth| it.fault.is_some() || it.failing_path.is_some();
+            if before.health.iter().any(is_troubled) {
+                proxy::report(client, &query).await
+            } else {
+                Ok(before)
+            }
+        };
+        let mut faults = match ask.await {
+            Ok(report) => judge(&report, &visits),
+            Err(error) => vec![SiteFault::unknown(&error)],
+        };
+
+        // A name also selects the routes of a project that a container is called after.
+        faults
+            .retain(|it| is_whole_site || it.service.is_empty() || services.contains(&it.service));
+        Self { visits, faults }
+    }
+}
+
+fn judge(report: &ProxyReport, visits: &[Visit]) -> Vec<SiteFault> {
+    let routes = &report.status.routes;
+    if routes.is_empty() {
+        return Vec::new();
+    }
+
+    let failed =
+        visits.iter().filter_map(|it| Some(((&it.route.service, &it.route.url), it.failure()?)));
+    let failed = BTreeMap::from_iter(failed);
+    let no_health = ProxyHealth::default();
+    let health = report.health.iter().chain(std::iter::repeat(&no_health));
+
+    let mut faults = proxy::own_faults(report);
+    for (route, health) in routes.iter().zip(health) {
+        let failed_visit = failed.get(&(&route.service, &route.url)).map(|it| it.describe());
+        faults.extend(proxy::route_fault(route, health, failed_visit, Timestamp::now()));
+    }
+    faults.extend(proxy::failed_orders(routes));
+    faults
 }
 
 impl Visit {
     /// Returns whether a visitor gets an error that only the site's owner can mend.
-    pub(crate) fn failure(&self) -> Option<&Outcome> {
+    fn failure(&self) -> Option<&Outcome> {
         self.outcome.as_ref().filter(|outcome| match outcome {
             Outcome::Status(status) => is_site_failure(*status),
             Outcome::Maintenance => false,
@@ -56,16 +125,12 @@ pub(crate) fn service_of(container: &Value) -> String {
 
 /// Requests the routes of these containers. Those without a backend are left out: the state of their
 /// containers says why, and they may have been stopped on purpose. The page is the one that a release asks.
-pub(crate) async fn visit(client: &Client, containers: &[&Value]) -> Vec<Visit> {
-    // Docker has no proxy, and the part `certificates` reports one that does not answer.
-    let report = crate::proxy::report(client, Some(ProxyAction::Health)).await;
-    let Ok(ProxyReport { status, health, .. }) = report else {
-        return Vec::new();
-    };
-    let proxy = Proxy { host: proxy_host(client, &status), ports: status.ports.clone() };
+async fn visit(client: &Client, containers: &[&Value], report: &ProxyReport) -> Vec<Visit> {
+    let ProxyReport { status, health, .. } = report;
+    let proxy = Proxy { host: proxy_host(client, status), ports: status.ports.clone() };
     let visitor = Visitor { through: Some(proxy), ..Visitor::default() };
 
-    let services = Vec::from_iter(containers.iter().map(|container| service_of(container)));
+    let services = BTreeSet::from_iter(containers.iter().map(|container| service_of(container)));
     let is_wanted = |(route, target): &(ProxyRoute, Option<String>)| {
         let is_probed = target.as_ref().is_none_or(|it| !it.is_empty());
         let has_name = !route.host.is_empty() && !route.host.starts_with('*');
@@ -95,9 +160,9 @@ pub(crate) async fn visit(client: &Client, containers: &[&Value]) -> Vec<Visit> 
         };
         Visit { outcome, route }
     };
-    let targets = health.into_iter().map(|it| it.probe_target).chain(std::iter::repeat(None));
+    let targets = health.iter().map(|it| it.probe_target.clone()).chain(std::iter::repeat(None));
     let routes =
-        futures_util::stream::iter(status.routes.into_iter().zip(targets).filter(is_wanted));
+        futures_util::stream::iter(status.routes.iter().cloned().zip(targets).filter(is_wanted));
     routes.map(visit).buffered(CONCURRENT_VISITS).collect().await
 }
 
@@ -110,7 +175,8 @@ fn is_front(route: &ProxyRoute, containers: &[&Value]) -> bool {
 /// Returns whether the root of a domain was refused for want of a page, and not by an access rule.
 async fn lacks_index(client: &Client, route: &ProxyRoute, sent_at: Timestamp) -> bool {
     let Some(entrance) = entrance(route).filter(|_| route.path.len() <= 1) else { return false };
-    let behind = isopod_engine_diagnosis::examine_behind(client, &entrance, sent_at);
+    let failures = Failures::of_request(sent_at);
+    let behind = isopod_engine_diagnosis::examine_behind(client, &entrance, &failures);
     let Ok(Ok(report)) = tokio::time::timeout(TIMEOUT, behind).await else { return false };
     report.problems.iter().any(|it| it.problem.starts_with(NO_INDEX))
 }
@@ -133,53 +199,84 @@ fn proxy_host(client: &Client, status: &ProxyStatus) -> String {
 pub(crate) async fn explain(
     client: &Client,
     containers: &[&Value],
+    is_whole_site: bool,
     report: &mut Report,
 ) -> Result<()> {
     let sent_at = Timestamp::now();
-    let visits = visit(client, containers).await;
-    let failing = BTreeSet::from_iter(
-        visits.iter().filter(|it| it.failure().is_some()).map(|it| &it.route.service),
-    );
-
-    for visit in &visits {
-        let url = &visit.route.url;
-        match visit.outcome {
-            Some(_) => report.check("a request to each domain"),
-            None => report
-                .skip(format!("{url}, which could not be requested in time, or not from here")),
+    let Sites { visits, faults } = Sites::examine(client, containers, is_whole_site).await;
+    for Visit { route, outcome } in &visits {
+        match outcome {
+            Some(_) => ["a request to each domain", "the visitors' failed requests"]
+                .iter()
+                .for_each(|it| report.check(it)),
+            None => report.skip(format!(
+                "{}, which could not be requested in time, or not from here",
+                route.url
+            )),
         }
-        let Some(outcome) = visit.failure() else { continue };
+    }
 
-        let member = containers.iter().find(|it| service_of(it) == visit.route.service);
-        let name = member.map_or(visit.route.service.as_str(), |container| name_of(container));
-        let mut path = follow(client, &visit.route, outcome, name, sent_at).await?;
+    let failing = BTreeSet::from_iter(
+        faults.iter().filter_map(|it| Some(&it.failing_route.as_ref()?.service)),
+    );
+    let mut log = Vec::new();
+    if !failing.is_empty() {
+        match failed_requests::read_log(client).await {
+            Ok(lines) => log = lines,
+            Err(error) => report.skip(format!("the proxy's log: {error:#}")),
+        }
+    }
 
+    for SiteFault { service, fault, advice, failing_route } in &faults {
+        let object = if service.is_empty() { "proxy" } else { service };
+        let problem = Cause::new(&fault.line, advice).of(object);
+        let Some(route) = failing_route else {
+            report.add(problem);
+            continue;
+        };
+
+        let requests = FailedRequests::of(route, &log, Timestamp::now());
+        let own_visit =
+            visits.iter().find(|it| it.route.service == *service && it.route.url == route.url);
+        let mut path = match own_visit.and_then(Visit::failure) {
+            Some(outcome) => {
+                let member = containers.iter().find(|it| service_of(it) == *service);
+                let name = member.map_or(service.as_str(), |container| name_of(container));
+                follow(client, route, outcome, name, &requests.with_request(sent_at)).await?
+            }
+            None => search_logs(client, route, &requests.latest(), problem).await?,
+        };
+
+        // Both end with the problem of the requests themselves.
+        if let Some(last) = path.problems.last_mut() {
+            last.evidence = requests.by_path();
+        }
         // The ways to several services would read as one.
         if failing.len() > 1 || !report.hops.is_empty() {
             path.hops.clear();
         }
         report.merge(path);
     }
-
-    let is_own = |service: &str| containers.iter().any(|it| service_of(it) == service);
-
-    // The proxy has seen the requests of other visitors, to other paths.
-    for (service, fault) in crate::proxy::route_faults(client).await {
-        if is_own(&service) && report.problems.iter().all(|problem| problem.object != fault.key) {
-            let advice = "`isopod proxy logs` shows the requests that failed.";
-            report.add(Cause::new(fault.line, advice).of(service));
-        }
-    }
-
-    // The requests above accept any certificate.
-    for (service, fault) in crate::proxy::failed_orders(client).await {
-        if is_own(&service) {
-            let advice = "Check that the name's DNS records lead to this server, and that ports 80 and \
-                          443 are open. The proxy orders again by itself.";
-            report.add(Cause::new(fault.line, advice).of(service));
-        }
-    }
     Ok(())
+}
+
+/// Explains the failed requests of visitors, by what the containers have logged at their times.
+async fn search_logs(
+    client: &Client,
+    route: &ProxyRoute,
+    failures: &Failures,
+    problem: Problem,
+) -> Result<Report> {
+    let mut report = match entrance(route).filter(|_| !failures.periods.is_empty()) {
+        Some(entrance) => {
+            isopod_engine_diagnosis::examine_behind(client, &entrance, failures).await?
+        }
+        None => Report::default(),
+    };
+    // No request of ours has taken this way.
+    report.hops.clear();
+    report.problems.push(problem);
+    Ok(report)
 }
 
 /// Follows a failed request from the proxy through each front to the backend. `name` is that of the
@@ -189,7 +286,7 @@ async fn follow(
     route: &ProxyRoute,
     outcome: &Outcome,
     name: &str,
-    sent_at: Timestamp,
+    failures: &Failures,
 ) -> Result<Report> {
     let mut report = Report::default();
     report.hop("proxy", HopState::Ok, format!("{} leads to {}", route.url, route.service));
@@ -203,7 +300,7 @@ async fn follow(
             report.merge(direct);
         } else {
             report
-                .merge(isopod_engine_diagnosis::examine_behind(client, &entrance, sent_at).await?);
+                .merge(isopod_engine_diagnosis::examine_behind(client, &entrance, failures).await?);
         }
     }
 

@@ -95,7 +95,7 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
-    fn from_flags(flags: &Parsed) -> Self {
+    pub(crate) fn from_flags(flags: &Parsed) -> Self {
         // The part `engine` reports flags that name no engine.
         let connection = Connection::from_flags(flags).ok();
         connection.and_then(|it| it.other_machine()).map_or(Self::Local, Self::Remote)
@@ -123,13 +123,20 @@ pub(crate) struct Fault {
     /// Its identity within a part, which stays the same while counts and causes change.
     pub(crate) key: String,
     pub(crate) line: String,
-    /// Whether it is only a start in progress, which `status` shows but no alert reports.
+    /// Whether it is expected to pass, as a start or a short maintenance is. `status` shows it, but no
+    /// alert reports it.
     pub(crate) is_starting: bool,
+    /// The name that it shares with the faults that may have the same cause. They raise one alert.
+    pub(crate) incident: Option<String>,
 }
 
 impl Fault {
     pub(crate) fn new(key: impl Into<String>, line: String) -> Self {
-        Self { key: key.into(), line, is_starting: false }
+        Self { key: key.into(), line, is_starting: false, incident: None }
+    }
+
+    pub(crate) fn of_incident(self, incident: impl Into<String>) -> Self {
+        Self { incident: Some(incident.into()), ..self }
     }
 
     /// Returns a fault whose text does not change.
@@ -211,10 +218,12 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
             !is_json && !is_check,
             "a webhook cannot be combined with -o, --check or --require"
         );
-        return alerter.run(|| collect(flags, &machine, cluster::full_report)).map(|()| 0);
+        return alerter
+            .run(|| collect(flags, &machine, cluster::full_report, Depth::Monitor))
+            .map(|()| 0);
     }
 
-    let mut reports = collect(flags, &machine, cluster::full_report)?;
+    let mut reports = collect(flags, &machine, cluster::full_report, Depth::Whole)?;
     if matches!(machine, Machine::Local) {
         reports.extend(site().map(Report::from));
         drop_outdated_notes(&mut reports);
@@ -277,18 +286,32 @@ fn lacks_backups(reports: &[Report]) -> bool {
 }
 
 /// The examination of the cluster, which is the costly one.
-type ClusterProbe = fn(&[Process]) -> Report;
+pub(crate) type ClusterProbe = fn(&[Process]) -> Report;
+
+/// The extent of an examination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// All but the engine's containers, projects and sites, which `explain` examines itself.
+    WithoutContainers,
+    Whole,
+    /// The whole, by a run that sends alerts. It also records the free space of the disks.
+    Monitor,
+}
 
 pub(crate) fn collect(
     flags: &Parsed,
     machine: &Machine,
     cluster: ClusterProbe,
+    depth: Depth,
 ) -> Result<Vec<Report>> {
-    let of_engine = || block_on(async { Ok(engine::reports(flags).await) });
+    let of_engine = || block_on(async { Ok(engine::reports(flags, depth).await) });
     let mut reports = match machine {
         Machine::Local => collect_local(of_engine, cluster)?,
         Machine::Remote(_) => of_engine()?,
     };
+    if matches!(machine, Machine::Local) {
+        reports.extend(outlook::disk(&reports, depth));
+    }
 
     let has_engine = reports.iter().any(|it| it.part == "engine" && it.state != State::Unknown);
     let ask = async { crate::proxy::certificates(&Connection::from_flags(flags)?).await };
@@ -303,7 +326,7 @@ fn collect_local(
     cluster: ClusterProbe,
 ) -> Result<Vec<Report>> {
     let processes = Process::all();
-    let mut reports = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let processes = &processes;
         let store = scope.spawn(move || Some(crate::store::report(processes)));
         let cluster = scope.spawn(move || Some(cluster(processes)));
@@ -319,11 +342,8 @@ fn collect_local(
             let Ok(report) = thread.join() else { bail!("a part could not be examined") };
             reports.extend(report);
         }
-        anyhow::Ok(reports)
-    })?;
-
-    reports.extend(outlook::disk(&reports));
-    Ok(reports)
+        Ok(reports)
+    })
 }
 
 fn exit_code(reports: &[Report], required: &[String]) -> i32 {

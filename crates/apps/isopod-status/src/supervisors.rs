@@ -34,6 +34,6 @@ pub(crate) fn unattended(all: &[Process]) -> Option<Report> {
     let line = format!(
         "{named}{more}: no DNS, restart policy or health check works until the engine starts: run `isopod ps`"
     );
-    let faults = vec![Fault::new("unattended containers", line)];
+    let faults = vec![Fault::new("unattended containers", line).of_incident("engine")];
     Some(Report::running("containers", summary, faults, json!({"unattendedContainers": ids})))
 }

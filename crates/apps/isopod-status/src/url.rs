@@ -10,7 +10,7 @@ use isopod_base::times::Timestamp;
 use isopod_client::Endpoint;
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, HopState, Report};
-use isopod_engine_diagnosis::Entrance;
+use isopod_engine_diagnosis::{Entrance, Failures};
 use isopod_http::Url;
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -85,8 +85,9 @@ pub(crate) async fn trace(
     );
     let is_unexplained = is_server_error && report.problems.is_empty();
     if let Some(entrance) = route.entrance.as_ref().filter(|_| is_unexplained) {
+        let failures = Failures::of_request(sent_at);
         let behind =
-            isopod_engine_diagnosis::examine_behind(connection.client()?, entrance, sent_at)
+            isopod_engine_diagnosis::examine_behind(connection.client()?, entrance, &failures)
                 .await?;
         let problems = connection.address(behind).problems;
         if !problems.is_empty() {

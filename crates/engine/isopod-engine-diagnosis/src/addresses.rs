@@ -31,8 +31,10 @@ pub(crate) fn newer_neighbours<'a>(
     all: &'a [Container],
 ) -> impl Iterator<Item = (&'a Container, &'a str)> {
     let start = |container: &Container| Timestamp::parse(&container.inspect.state.started_at).ok();
-    let newer = all.iter().filter(move |it| it.is_running() && start(it) > start(client));
-    newer.flat_map(move |other| other.shared_networks(client).map(move |network| (other, network)))
+    let running = all.iter().filter(|it| it.is_running());
+    let neighbours = running
+        .flat_map(move |other| other.shared_networks(client).map(move |network| (other, network)));
+    neighbours.filter(move |(other, _)| start(other) > start(client))
 }
 
 /// Returns the container that the client should reach in place of `address`.
@@ -79,7 +81,7 @@ fn is_on(client: &Container, network: &str, address: Ipv4Addr) -> bool {
 }
 
 pub(crate) fn has_peer(container: &Container, other: &Container) -> bool {
-    other.addresses().any(|address| container.peers.contains(&IpAddr::V4(address)))
+    other.addresses().any(|address| container.seen.peers.contains(&IpAddr::V4(address)))
 }
 
 impl Container {

@@ -1,7 +1,6 @@
 //! A container with its evidence, and the causes that need both. No IO.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::verdict::Instance;
@@ -11,6 +10,7 @@ use isopod_diagnosis::{
 };
 use isopod_docker_types::{ContainerInspect, MountPoint};
 
+use crate::failures::SiteLog;
 use crate::secrets::Secrets;
 use crate::{
     DOMAIN_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, addresses, connections,
@@ -26,14 +26,12 @@ const STOP_REQUEST_CODES: [i64; 2] = [130, 143];
 pub(crate) struct Container {
     pub(crate) inspect: ContainerInspect,
     pub(crate) seen: Observation,
-    /// The addresses with which it has, or has just had, a TCP connection.
-    pub(crate) peers: BTreeSet<IpAddr>,
     /// Whether the engine refused the request for its log, as it does for some log drivers.
     pub(crate) is_log_unreadable: bool,
     /// The log that is searched: the last minutes if the container runs, or the end if it has failed.
     pub(crate) recent_log: Vec<String>,
-    /// Its log since a request to its project's site that failed. It is empty while the site works.
-    pub(crate) site_log: Vec<String>,
+    /// Its log at the times of failed requests. It is empty while its project's site works.
+    pub(crate) site_log: SiteLog,
     /// The path and the first line of its command, if the kernel did not find a program for it.
     pub(crate) script: Option<(String, String)>,
     /// The values that a report on it must not show.

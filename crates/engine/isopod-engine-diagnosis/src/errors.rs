@@ -3,12 +3,13 @@
 //! The usual answer on the web to several of these switches off a safeguard: `chmod 777`, Redis
 //! without a password, or without its check that saving works. The advice never does.
 
-use isopod_diagnosis::{Cause, program_cause, storage_cause};
+use isopod_diagnosis::{Cause, Problem, program_cause, storage_cause};
 
 use crate::container::Container;
 use crate::secrets::Secrets;
 
 const QUOTE_CHARACTERS_MAX: usize = 200;
+const NEW_LINES_MAX: usize = 10;
 /// PostgreSQL's own log repeats the mistakes of its clients, after one of these.
 const CLIENT_MISTAKES: [&str; 3] = ["] error:  ", "] statement:  ", "] detail:  "];
 const ERROR_WORDS: [&str; 6] = ["error", "exception", "fatal", "panic", "[crit", "[emerg]"];
@@ -129,37 +130,55 @@ pub(crate) fn known(log: &[String], secrets: &Secrets) -> Option<Cause> {
 pub(crate) fn while_serving(container: &Container) -> Option<Cause> {
     let with = |phrases: &[&str]| {
         let has_phrase = |line: &&String| phrases.iter().any(|it| line.to_lowercase().contains(it));
-        Vec::from_iter(own_lines(&container.site_log).filter(has_phrase).cloned())
+        Vec::from_iter(own_lines(&container.site_log.lines).filter(has_phrase).cloned())
     };
 
     // The rules for a program that has exited see only selected lines here. On the whole log, they
     // would match any visitor's request for a missing file or an unknown host.
     let disk_errors = with(&["permission denied", "eacces", "no space left", "enospc"]);
-    known(&container.site_log, &container.secrets)
+    known(&container.site_log.lines, &container.secrets)
         .or_else(|| program_cause(&with(&["pg_hba.conf"])))
         .or_else(|| storage_cause(&disk_errors, &container.mounts(), true))
 }
 
-/// Quotes the latest line that reads like an error, for a failure that no rule knows.
-pub(crate) fn unknown(container: &Container) -> Option<Cause> {
+/// Quotes the latest new line that reads like an error, for a failure that no rule knows.
+pub(crate) fn unknown(container: &Container) -> Option<Problem> {
+    let new_lines = container.site_log.new_lines();
     // The frames of a stack trace are indented.
-    let mut lines = own_lines(&container.site_log).filter(|it| !it.starts_with([' ', '\t']));
+    let mut lines = own_lines(&new_lines).filter(|it| !it.starts_with([' ', '\t']));
     let line = lines.rfind(|line| ERROR_WORDS.iter().any(|it| line.to_lowercase().contains(it)))?;
 
-    Some(Cause::new(
-        format!("while the site fails, it logs: {}", quote(line, &container.secrets)),
-        format!("`isopod logs {}` shows more.", container.name()),
-    ))
+    let mut problem = novel(container)?;
+    problem.problem = format!("while the site fails, it logs: {}", quote(line, &container.secrets));
+    // A single line would only be repeated.
+    if problem.evidence.len() == 1 {
+        problem.evidence.clear();
+    }
+    Some(problem)
+}
+
+/// Shows the last lines that are new while requests fail, whatever they say.
+pub(crate) fn novel(container: &Container) -> Option<Problem> {
+    let mut lines = container.site_log.new_lines();
+    lines.retain(|line| !is_access(&line.to_lowercase()));
+    let last = &lines[lines.len().saturating_sub(NEW_LINES_MAX)..];
+    let evidence = Vec::from_iter(last.iter().map(|line| quote(line, &container.secrets)));
+
+    let advice = format!("`isopod logs {}` shows more.", container.name());
+    let cause = Cause::new("while the site fails, it logs these lines", advice);
+    (!evidence.is_empty()).then(|| Problem { evidence, ..container.has(cause) })
 }
 
 /// Leaves out the lines that tell of others: access logs, and a database's reports on its clients.
 fn own_lines(log: &[String]) -> impl DoubleEndedIterator<Item = &String> {
     log.iter().filter(|line| {
         let lower = line.to_lowercase();
-        let is_access =
-            ["http/1.0\" ", "http/1.1\" ", "http/2.0\" "].iter().any(|it| lower.contains(it));
-        !is_access && !CLIENT_MISTAKES.iter().any(|mark| lower.contains(mark))
+        !is_access(&lower) && !CLIENT_MISTAKES.iter().any(|mark| lower.contains(mark))
     })
+}
+
+fn is_access(lowercase_line: &str) -> bool {
+    ["http/1.0\" ", "http/1.1\" ", "http/2.0\" "].iter().any(|it| lowercase_line.contains(it))
 }
 
 /// Shortens a line to its message, without stored values.

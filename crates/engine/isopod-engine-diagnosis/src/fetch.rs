@@ -7,25 +7,26 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::LogOptions;
 use isopod_client::{Client, ClientError, Endpoint, next_piece};
 use isopod_diagnosis::{
-    Cause, HopState, LOG_LINES, Mount, Observation, Report, is_empty_directory, log_lines,
+    Cause, HopState, LOG_LINES, Observation, Report, is_empty_directory, log_lines,
 };
 use isopod_docker_types::ContainerInspect;
 use isopod_yaml::lenient::text;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::container::Container;
+use crate::failures::{Failures, SiteLog};
 use crate::secrets::Secrets;
-use crate::{Entrance, Subject, errors, fronts, state};
+use crate::{Entrance, Subject, errors, fronts, related, state};
 
-const LOG_BYTES_MAX: usize = 1 << 20;
+const LOG_BYTES_MAX: usize = 8 << 20;
 /// The lines that are searched in the log of a container that has failed.
 const FAILURE_LINES: usize = 50;
 /// The lines that are searched in the log of a running container.
 const RECENT_LINES: usize = 200;
 /// The age up to which an error in a running container's log counts.
 const RECENT_S: i128 = 300;
-/// The time before a failed request from which logs are read, since the two clocks may differ.
-const SKEW_S: i128 = 5;
+/// The lines that are compared when requests fail.
+const COMPARED_LINES: usize = 5000;
 const NANOS_PER_S: i128 = 1_000_000_000;
 const SEARCH_PATH_MAX: usize = 16;
 const TAR_BLOCK_BYTES: usize = 512;
@@ -34,29 +35,33 @@ const ARCHIVE_HEAD_BYTES: usize = 8 * TAR_BLOCK_BYTES;
 const STATE_CHECKS: [&str; 4] = ["states", "exit codes", "health checks", "dependencies"];
 
 /// Examines a subject's containers and the services that they depend on. Returns `None` if no
-/// container matches.
+/// container matches. `listed` is the result of [`Subject::list_related`].
 ///
 /// # Errors
 /// The engine cannot be reached.
-pub async fn examine(client: &Client, subject: &Subject) -> Result<Option<Report>, ClientError> {
-    let listed: Vec<Value> = client.get("/containers/json?all=1").await?;
-    let selected = subject.select(&listed);
+pub async fn examine(
+    client: &Client,
+    subject: &Subject,
+    listed: &[Value],
+) -> Result<Option<Report>, ClientError> {
+    let selected = subject.select(listed);
     if selected.is_empty() && *subject != Subject::All {
         return Ok(None);
     }
-    let mut all = load(client, &listed).await?;
+    let mut all = load(client, listed).await?;
 
     let ids = selected.iter().map(|entry| text(&entry["Id"]).to_owned()).collect();
-    Ok(Some(examine_each(client, &mut all, ids).await))
+    Ok(Some(examine_each(client, &mut all, ids).await?))
 }
 
 /// Examines the containers with these IDs, and their failed dependencies.
 async fn examine_each(
     client: &Client,
-    all: &mut [Container],
+    all: &mut Vec<Container>,
     mut queue: VecDeque<String>,
-) -> Report {
+) -> Result<Report, ClientError> {
     let mut report = Report::default();
+    let mut has_strangers = false;
     let mut done = BTreeSet::new();
     while let Some(id) = queue.pop_front() {
         let Some(index) = all.iter().position(|container| container.inspect.id == id) else {
@@ -66,6 +71,10 @@ async fn examine_each(
             continue;
         }
         look_into(client, &mut all[index]).await;
+        if !has_strangers && may_concern_strangers(&all[index]) {
+            add_strangers(client, all).await?;
+            has_strangers = true;
+        }
 
         let container = &all[index];
         let diagnosis = container.diagnose(all, Timestamp::now());
@@ -75,7 +84,42 @@ async fn examine_each(
         queue.extend(diagnosis.culprits.iter().map(|culprit| culprit.inspect.id.clone()));
         note_coverage(&mut report, container);
     }
-    report
+    Ok(report)
+}
+
+/// Returns whether a container's trouble may lie with one outside its project and its networks, which
+/// has its port or the name that it cannot resolve.
+fn may_concern_strangers(container: &Container) -> bool {
+    !container.inspect.state.error.is_empty()
+        || container.references().iter().any(|reference| reference.is_unresolved)
+}
+
+/// Adds all other containers, without their sockets.
+async fn add_strangers(client: &Client, all: &mut Vec<Container>) -> Result<(), ClientError> {
+    let known = BTreeSet::from_iter(all.iter().map(|container| container.inspect.id.as_str()));
+    let mut listed = related::list(client, &json!({})).await?;
+    listed.retain(|entry| !known.contains(text(&entry["Id"])));
+    all.extend(inspect_all(client, &listed).await?);
+    Ok(())
+}
+
+/// Loads the containers that bear on a request. Any container may have a port of the machine.
+async fn load_behind(client: &Client, entrance: &Entrance) -> Result<Vec<Container>, ClientError> {
+    let listed = related::list(client, &json!({})).await?;
+    if entrance.is_local {
+        return load(client, &listed).await;
+    }
+
+    let has_address = |entry: &&Value| {
+        let mut endpoints = entry["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
+        endpoints.any(|(_, endpoint)| {
+            text(&endpoint["IPAddress"]).parse().is_ok_and(|own| entrance.addresses.contains(&own))
+        })
+    };
+    match listed.iter().find(has_address) {
+        Some(target) => load(client, &related::around(target, &listed)).await,
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Returns the hops of a request. If the request reaches no container, there are no hops, and the
@@ -87,8 +131,7 @@ pub async fn trace(
     client: &Client,
     entrance: &Entrance,
 ) -> Result<(Report, Option<Cause>), ClientError> {
-    let listed: Vec<Value> = client.get("/containers/json?all=1").await?;
-    let mut all = load(client, &listed).await?;
+    let mut all = load_behind(client, entrance).await?;
 
     let now = Timestamp::now();
     let target = crate::trace::target(entrance, &all);
@@ -107,39 +150,36 @@ pub async fn trace(
 }
 
 /// Examines the project of the container that a request reaches, since a reverse proxy only passes on
-/// the errors of the services behind it. The request was sent at `failed_at`, and has failed. The hops
-/// are the containers on its way.
+/// the errors of the services behind it. The hops are the containers on its way.
 ///
 /// # Errors
 /// The engine cannot be reached.
 pub async fn examine_behind(
     client: &Client,
     entrance: &Entrance,
-    failed_at: Timestamp,
+    failures: &Failures,
 ) -> Result<Report, ClientError> {
-    let listed: Vec<Value> = client.get("/containers/json?all=1").await?;
-    let mut all = load(client, &listed).await?;
+    let mut all = load_behind(client, entrance).await?;
     let Some(first) = crate::trace::target(entrance, &all) else { return Ok(Report::default()) };
 
     let project = all[first].project().map(str::to_owned);
-    let since = Timestamp::from_nanos(failed_at.nanos() - SKEW_S * NANOS_PER_S);
     let mut ids = VecDeque::new();
     for (index, container) in all.iter_mut().enumerate() {
         let is_in_project = project.is_some() && container.project() == project.as_deref();
         if index == first || is_in_project {
             ids.push_back(container.inspect.id.clone());
             if container.is_running() {
-                container.site_log = log_since(client, container, since).await;
+                container.site_log = site_log(client, container, failures).await;
             }
         }
     }
 
-    let mut report = examine_each(client, &mut all, ids).await;
+    let mut report = examine_each(client, &mut all, ids).await?;
     follow_path(&mut report, &fronts::path(&all[first], &all));
     Ok(report)
 }
 
-/// Adds a hop for each container on the way. If none has a problem, their errors are quoted.
+/// Adds a hop for each container on the way. If none has a problem, their new log lines are quoted.
 fn follow_path(report: &mut Report, stops: &[fronts::Stop<'_>]) {
     let has_problem = |report: &Report, container: &Container| {
         report
@@ -150,8 +190,11 @@ fn follow_path(report: &mut Report, stops: &[fronts::Stop<'_>]) {
 
     // A reverse proxy only repeats the error of its backend, so the deepest container's error counts.
     if !stops.iter().any(|stop| has_problem(report, stop.container)) {
-        let mut deepest = stops.iter().rev().map(|stop| stop.container);
-        report.problems.extend(deepest.find_map(|it| Some(it.has(errors::unknown(it)?))));
+        let deepest = || stops.iter().rev().map(|stop| stop.container);
+        match deepest().find_map(errors::unknown) {
+            Some(problem) => report.problems.push(problem),
+            None => report.problems.extend(deepest().filter_map(errors::novel)),
+        }
     }
 
     for fronts::Stop { container, caller } in stops {
@@ -194,7 +237,7 @@ fn note_coverage(report: &mut Report, container: &Container) {
     }
 }
 
-/// Inspects every container and reads its sockets, because any of them may be the peer of another.
+/// Inspects the listed containers and reads their sockets, because any of them may be the peer of another.
 async fn load(client: &Client, listed: &[Value]) -> Result<Vec<Container>, ClientError> {
     let mut all = inspect_all(client, listed).await?;
     for container in &mut all {
@@ -225,8 +268,15 @@ async fn look_into(client: &Client, container: &mut Container) {
     container.secrets = Secrets::read(client, container).await;
     container.secrets.conceal_in_check(&mut container.inspect);
 
-    container.seen.usage = observe(client, &container.inspect, &container.mounts()).usage;
-    let tail = log(client, &container.inspect.id, LOG_LINES, String::new()).await;
+    if let Some(pid) = local_pid(client, &container.inspect) {
+        let mounts = container.mounts();
+        container.seen.measure(
+            &container.inspect.id,
+            pid,
+            mounts.iter().map(|it| it.path.as_str()),
+        );
+    }
+    let tail = log(client, &container.inspect.id, LOG_LINES, LogOptions::default()).await;
     container.is_log_unreadable = tail.is_none();
     container.seen.log = tail.unwrap_or_default();
     container.recent_log = recent_log(client, container, Timestamp::now()).await;
@@ -240,21 +290,15 @@ async fn look_into(client: &Client, container: &mut Container) {
 }
 
 pub(crate) fn read_sockets(client: &Client, container: &mut Container) {
-    container.seen = observe(client, &container.inspect, &[]);
-
-    // The listeners are known only if the process number is the container's on this machine.
-    let is_local = container.seen.listeners.is_some();
-    container.peers = match u32::try_from(container.inspect.state.pid) {
-        Ok(pid) if is_local => isopod_diagnosis::peers_of(pid),
-        _ => BTreeSet::new(),
-    };
+    if let Some(pid) = local_pid(client, &container.inspect) {
+        container.seen = Observation::of_container(&container.inspect.id, pid, []);
+    }
 }
 
-fn observe(client: &Client, inspect: &ContainerInspect, mounts: &[Mount]) -> Observation {
+/// Returns the process of a container that runs, if its engine may be on this machine.
+fn local_pid(client: &Client, inspect: &ContainerInspect) -> Option<u32> {
     let is_local = matches!(client.endpoint, Endpoint::Unix(_));
-    let pid = u32::try_from(inspect.state.pid).ok().filter(|pid| *pid > 0 && is_local);
-    let paths = mounts.iter().map(|mount| mount.path.as_str());
-    pid.map(|pid| Observation::of_container(&inspect.id, pid, paths)).unwrap_or_default()
+    u32::try_from(inspect.state.pid).ok().filter(|pid| *pid > 0 && is_local)
 }
 
 /// Returns the part of a log that bears on the present. A running container's older errors may have
@@ -268,26 +312,34 @@ pub(crate) async fn recent_log(
 ) -> Vec<String> {
     let id = &container.inspect.id;
     if !container.is_running() || state::is_looping(container, now) {
-        return log(client, id, FAILURE_LINES, String::new()).await.unwrap_or_default();
+        return log(client, id, FAILURE_LINES, LogOptions::default()).await.unwrap_or_default();
     }
 
-    log_since(client, container, Timestamp::from_nanos(now.nanos() - RECENT_S * NANOS_PER_S)).await
+    let horizon = Timestamp::from_nanos(now.nanos() - RECENT_S * NANOS_PER_S);
+    log(client, id, RECENT_LINES, in_present_run(container, horizon)).await.unwrap_or_default()
 }
 
-/// Returns the log of a container's present run, from `horizon` on. An unreadable log is empty.
-async fn log_since(client: &Client, container: &Container, horizon: Timestamp) -> Vec<String> {
-    let id = &container.inspect.id;
+/// Reads a running container's log at the times of failed requests, and before. An unreadable log is
+/// empty.
+async fn site_log(client: &Client, container: &Container, failures: &Failures) -> SiteLog {
+    let horizon = Timestamp::from_nanos(i128::from(failures.horizon_s()) * NANOS_PER_S);
+    let options = LogOptions { timestamps: true, ..in_present_run(container, horizon) };
+    let lines = log(client, &container.inspect.id, COMPARED_LINES, options).await;
+    SiteLog::new(&lines.unwrap_or_default(), failures)
+}
+
+/// Selects the log of a container's present run, from `horizon` on.
+fn in_present_run(container: &Container, horizon: Timestamp) -> LogOptions {
     let start = Timestamp::parse(&container.inspect.state.started_at).unwrap_or(horizon);
-    let since = start.max(horizon).nanos();
-    log(client, id, RECENT_LINES, format!("{}.{:09}", since / NANOS_PER_S, since % NANOS_PER_S))
-        .await
-        .unwrap_or_default()
+    let nanos = start.max(horizon).nanos();
+    let since = format!("{}.{:09}", nanos / NANOS_PER_S, nanos % NANOS_PER_S);
+    LogOptions { since, ..LogOptions::default() }
 }
 
 /// Returns the end of a container's log, or `None` if the engine refuses it. If the stream breaks off,
 /// the lines that have arrived are still evidence.
-async fn log(client: &Client, id: &str, lines: usize, since: String) -> Option<Vec<String>> {
-    let options = LogOptions { tail: lines.to_string(), since, ..LogOptions::default() };
+async fn log(client: &Client, id: &str, lines: usize, options: LogOptions) -> Option<Vec<String>> {
+    let options = LogOptions { tail: lines.to_string(), ..options };
     let mut output = client.containers().logs(id, &options).await.ok()?;
     let mut bytes = Vec::new();
     while bytes.len() < LOG_BYTES_MAX

@@ -34,7 +34,7 @@ pub(crate) fn path<'a>(first: &'a Container, all: &'a [Container]) -> Vec<Stop<'
 
 /// Returns whether a container's settings, dependencies, log or connections lead to another.
 fn calls(caller: &Container, server: &Container, all: &[Container]) -> bool {
-    let failed = unreachable_addresses(&caller.site_log);
+    let failed = unreachable_addresses(&caller.site_log.lines);
     // A connection does not say who has opened it, but a worker has no socket to accept one.
     let listens = server.seen.listeners.as_ref().is_some_and(|it| !it.0.is_empty());
 
@@ -54,7 +54,7 @@ pub(crate) fn upstream_cause(front: &Container, all: &[Container]) -> Option<Cau
 
 /// An exit with 0 is no fault in itself, since a migration ends so too.
 fn ended_upstream(front: &Container, all: &[Container]) -> Option<Cause> {
-    let (address, _) = *unreachable_addresses(&front.site_log).first()?;
+    let (address, _) = *unreachable_addresses(&front.site_log.lines).first()?;
     let is_held = all.iter().any(|it| it.is_running() && it.addresses().any(|own| own == address));
     if is_held || !dependencies::failed(front, all).is_empty() {
         return None;
@@ -75,7 +75,7 @@ fn ended_upstream(front: &Container, all: &[Container]) -> Option<Cause> {
 }
 
 fn closed_port(front: &Container, all: &[Container]) -> Option<Cause> {
-    unreachable_addresses(&front.site_log).into_iter().find_map(|(address, port)| {
+    unreachable_addresses(&front.site_log.lines).into_iter().find_map(|(address, port)| {
         let server =
             all.iter().find(|it| it.is_running() && it.addresses().any(|own| own == address))?;
         let (port, sockets) = (port?, server.seen.listeners.as_ref()?);
@@ -89,7 +89,7 @@ fn closed_port(front: &Container, all: &[Container]) -> Option<Cause> {
 }
 
 fn missing_socket(front: &Container) -> Option<Cause> {
-    let socket = front.site_log.iter().rev().find_map(|line| {
+    let socket = front.site_log.lines.iter().rev().find_map(|line| {
         Some(line.split_once("connect() to unix:")?.1.split_once(" failed (2: ")?.0)
     })?;
 

@@ -17,10 +17,12 @@ mod connections;
 mod container;
 mod dependencies;
 mod errors;
+mod failures;
 mod fetch;
 mod fronts;
 mod instance;
 mod logins;
+mod related;
 mod secrets;
 mod state;
 mod survey;
@@ -34,6 +36,7 @@ use serde_json::Value;
 
 pub use {
     errors::NO_INDEX,
+    failures::Failures,
     fetch::{examine, examine_behind, trace},
     instance::instance_of,
     state::command_advice,
@@ -130,7 +133,7 @@ pub async fn explain(
 ) -> Result<Option<Vec<Finding>>, ClientError> {
     let finding =
         |Problem { object, problem, advice, log, .. }| Finding { object, problem, advice, log };
-    let report = examine(client, subject).await?;
+    let report = examine(client, subject, &subject.list_related(client).await?).await?;
     Ok(report.map(|report| report.problems.into_iter().map(finding).collect()))
 }
 

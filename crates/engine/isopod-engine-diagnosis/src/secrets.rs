@@ -90,11 +90,12 @@ mod tests {
         // With the longer padding, the end of the quotation falls inside the value.
         for (secrets, padding) in [(known(), 0), (known(), 168), (unknown(), 0)] {
             let line = format!("error: no such table: {}hunter2-hunter2", " ".repeat(padding));
-            let container = Container { site_log: vec![line], secrets, ..Container::default() };
+            let container = Container { site_log: line.into(), secrets, ..Container::default() };
 
-            for cause in [errors::while_serving(&container), errors::unknown(&container)] {
-                let problem = cause.expect("a cause").problem;
-                assert!(!problem.contains("hunter2"), "{problem}");
+            let known = errors::while_serving(&container).map(|cause| container.has(cause));
+            for problem in [known, errors::unknown(&container), errors::novel(&container)] {
+                let text = format!("{:?}", problem.expect("a problem"));
+                assert!(!text.contains("hunter2"), "{text}");
             }
         }
     }

@@ -89,7 +89,7 @@ impl Shop {
     /// Logs a line in `web` while its site fails. `db` has the address 10.0.0.4.
     fn fail_request(&mut self, line: &str) {
         self.replace_db(line);
-        self.web.site_log = vec![line.to_owned()];
+        self.web.site_log = line.to_owned().into();
     }
 
     fn stop_server(&mut self) {
@@ -332,7 +332,7 @@ fn a_working_or_repaired_shop_has_no_problem() {
         |it| it.replace_db("dial tcp 10.0.0.3:6379: no route to host"),
         |it| {
             it.replace_db("dial tcp 10.0.0.3:5432: no route to host");
-            it.db.peers.insert([10, 0, 0, 2].into());
+            it.db.seen.peers.insert([10, 0, 0, 2].into());
         },
         |it| it.connect("shop-db-1.shop_default:5432"),
         |it| it.connect("http://localhost:8080"),

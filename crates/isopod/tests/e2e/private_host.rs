@@ -103,6 +103,16 @@ fn a_scheduled_service_runs_without_overlap_and_follows_its_releases() {
 }
 
 #[test]
+fn status_and_explain_agree_on_a_failing_path_and_on_maintenance() {
+    run("failing-path");
+}
+
+#[test]
+fn other_applications_add_no_work_to_a_command() {
+    run("growth");
+}
+
+#[test]
 fn a_release_ends_on_the_new_version_or_the_last_good_one() {
     run("releases");
 }

@@ -23,7 +23,7 @@ pub use {
     excerpt::{EXCERPT_SOURCE_LINES, Excerpt},
     observation::{
         LOG_LINES, Observation, Processes, is_empty_directory, last_lines, listens_only_locally,
-        log_lines, peers_of,
+        log_lines,
     },
     programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},

@@ -29,6 +29,8 @@ pub struct Observation {
     pub log: Vec<String>,
     /// The listening TCP sockets of its network namespace.
     pub listeners: Option<Listeners>,
+    /// The addresses with which that namespace has, or has just had, a TCP connection.
+    pub peers: BTreeSet<IpAddr>,
     /// The space on each mount, by its path in the container.
     pub usage: BTreeMap<String, Usage>,
     /// The paths of the mounts whose source is an empty directory.
@@ -98,29 +100,42 @@ impl Observation {
     /// Returns the evidence from the process that an engine names for a container, or nothing if
     /// `pid` cannot be shown to be in that container, as when the engine is on another machine.
     pub fn of_container<'a>(id: &str, pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {
-        let mentions_id = |file: &&str| {
-            fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|text| text.contains(id))
-        };
-        let is_in_container = ["cgroup", "mountinfo"].iter().any(mentions_id);
-        if is_in_container { Self::of_process(pid, mounts) } else { Self::default() }
+        if is_in_container(id, pid) { Self::of_process(pid, mounts) } else { Self::default() }
+    }
+
+    /// Adds the space on `mounts`, under the same condition. It leaves the sockets alone, since the
+    /// kernel walks the connections of the whole machine for each of their tables.
+    pub fn measure<'a>(&mut self, id: &str, pid: u32, mounts: impl IntoIterator<Item = &'a str>) {
+        if is_in_container(id, pid) {
+            self.usage = measure_mounts(pid, mounts);
+        }
     }
 
     fn of_process<'a>(pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {
-        let root = PathBuf::from(format!("/proc/{pid}/root"));
-        let tables = tcp_tables(pid);
-        let measure = |path: &str| Some((path.to_owned(), measure_mount(&root, path)?));
+        let tables = tcp_tables(pid).ok();
         Self {
-            listeners: tables.ok().map(|text| Listeners::parse(&text)),
-            usage: mounts.into_iter().filter_map(measure).collect(),
+            listeners: tables.as_deref().map(Listeners::parse),
+            peers: tables.as_deref().map(crate::sockets::peers).unwrap_or_default(),
+            usage: measure_mounts(pid, mounts),
             ..Self::default()
         }
     }
 }
 
-/// Returns the addresses with which a process's network namespace has, or has just had, a TCP
-/// connection. A process that has ended or is hidden has none.
-pub fn peers_of(pid: u32) -> BTreeSet<IpAddr> {
-    crate::sockets::peers(&tcp_tables(pid).unwrap_or_default())
+fn is_in_container(id: &str, pid: u32) -> bool {
+    let mentions_id = |file: &&str| {
+        fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|text| text.contains(id))
+    };
+    ["cgroup", "mountinfo"].iter().any(mentions_id)
+}
+
+fn measure_mounts<'a>(
+    pid: u32,
+    mounts: impl IntoIterator<Item = &'a str>,
+) -> BTreeMap<String, Usage> {
+    let root = PathBuf::from(format!("/proc/{pid}/root"));
+    let measure = |path: &str| Some((path.to_owned(), measure_mount(&root, path)?));
+    mounts.into_iter().filter_map(measure).collect()
 }
 
 /// Returns whether a process's network namespace has listening sockets, and all are Unix or loopback

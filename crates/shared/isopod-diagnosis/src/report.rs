@@ -40,6 +40,9 @@ pub struct Problem {
     pub subject: String,
     /// The fault.
     pub problem: String,
+    /// The lines that show the fault, such as the requests that have failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<String>,
     /// The next step for the user.
     pub advice: String,
     /// The last lines of the log, where they may show the cause.
@@ -185,6 +188,7 @@ impl Report {
                 write!(object, " in {}", problem.namespace).ok();
             }
             lines.push(format!("{object}: {}", problem.problem));
+            lines.extend(problem.evidence.iter().map(|line| format!("    {line}")));
             lines.push(format!("  {}", problem.advice));
             if !problem.log.is_empty() {
                 lines.push("  Its log ends with:".to_owned());

@@ -127,9 +127,10 @@ END
         # shellcheck disable=SC2016
         await '"$ISOPOD" explain >said 2>&1; grep -- "$PATTERN" said || { cat said; exit 1; }' >/dev/null
         ;;
-    # Waits until nothing is reported. A rollout or a start that is under way counts as a problem.
+    # Waits until nothing is reported, apart from a full disk of the machine that runs the test. A rollout
+    # or a start that is under way counts as a problem.
     clean)
         # shellcheck disable=SC2016
-        await 'sleep 1; "$ISOPOD" explain -o json >said; jq -e "length == 0" said || { cat said; exit 1; }' >/dev/null
+        await 'sleep 1; "$ISOPOD" explain -o json >said; jq -e "all(.object == \"disk\")" said || { cat said; exit 1; }' >/dev/null
         ;;
 esac

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::status::{Report, State};
+use crate::status::{Fault, Report, State};
 
 /// The version of the stored ledger, and of the webhook's body.
 pub(super) const FORMAT: u32 = 1;
@@ -12,6 +12,9 @@ pub(super) const FORMAT: u32 = 1;
 const WHOLE: &str = "";
 /// The parts whose disappearance is an outage.
 const DAEMONS: [&str; 3] = ["engine", "cluster", "store"];
+/// The faults of one incident that begin this close to each other share an alert. A later one has
+/// its own, so that an old fault hides no new outage.
+const INCIDENT_S: u64 = 5 * 60;
 
 /// The faults that are known, and whether each was announced.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -33,6 +36,17 @@ struct Entry {
     first_seen_s: i64,
     /// The time since which it has been absent.
     gone_since_s: Option<i64>,
+    /// The name that it shares with the faults that may have the same cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incident: Option<String>,
+}
+
+impl Entry {
+    fn shares_alert_with(&self, other: &Self) -> bool {
+        self.incident.is_some()
+            && self.incident == other.incident
+            && self.first_seen_s.abs_diff(other.first_seen_s) <= INCIDENT_S
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -80,15 +94,16 @@ impl Ledger {
     /// They stay due until they are [confirmed](Self::confirm).
     pub(crate) fn observe(&mut self, reports: &[Report], now_s: i64, hold_s: i64) -> Vec<Alert> {
         let present = self.present(reports);
-        for ((part, key), message) in &present {
+        for ((part, key), fault) in &present {
             let new = Entry { first_seen_s: now_s, ..Entry::default() };
             let entry =
                 self.faults.entry(part.clone()).or_default().entry(key.clone()).or_insert(new);
             // The end of a problem must be recognizable by the words of its beginning.
             if !entry.is_announced {
-                entry.message.clone_from(message);
+                entry.message.clone_from(&fault.line);
             }
             entry.gone_since_s = None;
+            entry.incident.clone_from(&fault.incident);
         }
 
         let has_had_engine = self.expected.contains("engine");
@@ -116,7 +131,30 @@ impl Ledger {
             });
         }
         self.faults.retain(|_, entries| !entries.is_empty());
+        self.drop_repetitions(due)
+    }
+
+    /// Keeps one alert of each incident. A fault that is held back fires if it outlasts the one that
+    /// was announced.
+    fn drop_repetitions(&self, mut due: Vec<Alert>) -> Vec<Alert> {
+        // A container's fault says more than its project's, and both may only follow from another part's.
+        due.sort_by_key(|alert| ["containers", "projects"].iter().position(|it| *it == alert.part));
+
+        let mut leaders = Vec::from_iter(self.entries().filter(|entry| entry.is_announced));
+        due.retain(|alert| {
+            let entry = &self.faults[&alert.part][&alert.key];
+            if alert.status != Change::Firing {
+                return true;
+            }
+            let is_first = !leaders.iter().any(|leader| leader.shares_alert_with(entry));
+            leaders.extend(is_first.then_some(entry));
+            is_first
+        });
         due
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.faults.values().flat_map(BTreeMap::values)
     }
 
     /// Records that an alert was delivered.
@@ -131,27 +169,31 @@ impl Ledger {
 
     /// Returns the number of faults that have not lasted long enough yet.
     pub(super) fn pending(&self) -> usize {
-        let entries = self.faults.values().flat_map(BTreeMap::values);
-        entries.filter(|entry| !entry.is_announced && entry.gone_since_s.is_none()).count()
+        let is_covered =
+            |entry: &Entry| self.entries().any(|it| it.is_announced && it.shares_alert_with(entry));
+        let waiting = self.entries().filter(|it| !it.is_announced && it.gone_since_s.is_none());
+        waiting.filter(|entry| !is_covered(entry)).count()
     }
 
-    /// Returns the message of each present fault, by part and key.
-    fn present(&mut self, reports: &[Report]) -> BTreeMap<(String, String), String> {
+    /// Returns each present fault, by part and key.
+    fn present(&mut self, reports: &[Report]) -> BTreeMap<(String, String), Fault> {
         let mut present = BTreeMap::new();
         for Report { part, state, summary, faults, .. } in reports {
-            let mut add = |key: &str, message: String| {
-                present.insert(((*part).to_owned(), key.to_owned()), message)
-            };
-            match state {
+            let whole = match state {
                 State::Stopped if self.expected.contains(*part) => {
-                    _ = add(WHOLE, "it has stopped".to_owned())
+                    Some("it has stopped".to_owned())
                 }
-                State::Unknown => _ = add(WHOLE, format!("it cannot be examined: {summary}")),
-                State::Degraded if faults.is_empty() => _ = add(WHOLE, summary.clone()),
-                _ => {}
-            }
-            for fault in faults.iter().filter(|fault| !fault.is_starting) {
-                add(&fault.key, fault.line.clone());
+                State::Unknown => Some(format!("it cannot be examined: {summary}")),
+                State::Degraded if faults.is_empty() => Some(summary.clone()),
+                _ => None,
+            };
+            // The engine reports the containers and the projects, so they fail with it.
+            let incident = if ["containers", "projects"].contains(part) { "engine" } else { part };
+            let whole = whole.map(|line| Fault::new(WHOLE, line).of_incident(incident));
+
+            let lasting = faults.iter().filter(|fault| !fault.is_starting).cloned();
+            for fault in whole.into_iter().chain(lasting) {
+                present.insert(((*part).to_owned(), fault.key.clone()), fault);
             }
             if *state != State::Stopped && DAEMONS.contains(part) {
                 self.expected.insert((*part).to_owned());
@@ -193,7 +235,6 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::status::Fault;
 
     /// Plays one round a minute with a hold of two. `.` is health, `x` an unhealthy container, `X`
     /// the same while the webhook is down, and `-` a stopped engine.
@@ -238,6 +279,39 @@ mod tests {
             ("xxx----xxx", "2 Firing containers, 5 Firing engine, 9 Resolved engine"),
         ] {
             assert_eq!(play(rounds), expected, "{rounds}");
+        }
+    }
+
+    #[test]
+    fn one_incident_raises_one_alert() {
+        // Each word is a minute. `c` is a container of the shop, `p` its project, `b` another project.
+        for (rounds, expected) in [
+            ("cp cp - -", "0 Firing c, 2 Resolved c"),
+            ("p cp cp -", "0 Firing p, 3 Resolved p"),
+            ("cp p p -", "0 Firing c, 1 Resolved c, 2 Firing p, 3 Resolved p"),
+            ("cpb cpb", "0 Firing c, 0 Firing b"),
+            ("c c c c c c cp", "0 Firing c, 6 Firing p"),
+        ] {
+            let mut ledger = Ledger::default();
+            let mut sent = Vec::new();
+            for (minute, round) in (0..).zip(rounds.split(' ')) {
+                let report = |part, keys: &[(&str, &str)]| {
+                    let present = keys.iter().filter(|(key, _)| round.contains(key));
+                    let faults = present
+                        .map(|&(key, incident)| Fault::plain(key.into()).of_incident(incident));
+                    Report::running(part, String::new(), faults.collect(), Value::Null)
+                };
+                let reports = [
+                    report("projects", &[("p", "shop"), ("b", "blog")]),
+                    report("containers", &[("c", "shop")]),
+                ];
+                for alert in ledger.observe(&reports, minute * 60, 0) {
+                    sent.push(format!("{minute} {:?} {}", alert.status, alert.key));
+                    ledger.confirm(&alert);
+                }
+            }
+            assert_eq!(sent.join(", "), expected, "{rounds}");
+            assert_eq!(ledger.pending(), 0, "{rounds}");
         }
     }
 

@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# The engine's log counts the work of a command on one application. Other applications must add none.
+isopod import rootfs.tar demo
+mkdir -p sites && cd sites || exit
+cat >compose.yaml <<'YAML'
+x-box: &box {image: demo, restart: always, stop_signal: SIGKILL, healthcheck: {test: "true", interval: 1h}}
+services:
+  web: {<<: *box, command: httpd -f -h /etc, x-isopod: {domain: "$NAME.localhost", port: 80}}
+  db: {<<: *box, command: sleep 9999, volumes: ["data:/data"]}
+volumes: {data: {}}
+YAML
+export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD=secret
+log=/run/isopod-engine.log
+# A shared file would make all applications one unit of the backup.
+up() { mkdir -p "$1" && cp compose.yaml "$1" && NAME=$1 env --chdir "$1" isopod up --wait; }
+
+# count PATTERN COMMAND...: prints the number of such lines that the command adds to the log.
+count() {
+    local start
+    start=$(wc -l <"$log")
+    "${@:2}" >&2
+    tail -n "+$((start + 1))" "$log" | { grep -cE -- "$1" || :; }
+}
+REQUESTS='path="?[^ ]*/(containers|apps|proxy).* answered'
+LISTS='containers/json.* answered'
+PLANS='the proxy plans its routes'
+toggle() { isopod proxy set --access-log && isopod proxy set --access-log=false; }
+is_logged() { [ "$(count "$PLANS" toggle)" -gt 0 ] && [ "$(count "$LISTS" isopod ps)" = 1 ]; }
+
+up app1
+isopod backup init
+isopod log-level debug
+await is_logged
+explain_alone=$(count "$REQUESTS" isopod explain app1)
+lists_alone=$(count "$LISTS" isopod backup)
+[ "$explain_alone" -gt 0 ]
+
+for name in app2 app3 app4; do up $name; done
+isopod proxy ls
+is "$explain_alone" count "$REQUESTS" isopod explain app1
+is 0 count "$PLANS" up app1
+
+# Each further application is asked for its own containers, before and after its data is read.
+is "$((lists_alone + 3 * 2))" count "$LISTS" isopod backup
