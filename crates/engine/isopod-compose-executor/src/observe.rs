@@ -112,7 +112,15 @@ impl Snapshot {
         let all = all_containers(client, &project.name).await?;
         let scheduled = jobs::active_services(client, &project.name, &all).await?;
         let (one_offs, containers) = all.into_iter().partition(Labeled::is_one_off);
-        let existing = client.networks().list(&Filters::default()).await?;
+
+        // The filter also passes longer names. Without a name, it would pass every network.
+        let mut filters = Filters::default();
+        project.networks.values().for_each(|node| filters.add("name", text(node, "name")));
+        let existing = if project.networks.is_empty() {
+            Vec::new()
+        } else {
+            client.networks().list(&filters).await?
+        };
         let networks = project.networks.iter().filter_map(|(key, node)| {
             let network = existing.iter().find(|network| network.name == text(node, "name"))?;
             Some((key.clone(), network.clone()))

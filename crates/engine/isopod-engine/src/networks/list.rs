@@ -5,6 +5,7 @@ use crate::container_store::Record;
 use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label};
 use crate::{Filters, Network, NetworkDetails, NetworkDriver, NetworkMember, NetworkMode};
+use std::collections::HashMap;
 
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -15,15 +16,18 @@ impl NetworkService {
         let mut list = Vec::new();
         for network in self.all() {
             if self.network_matches(&network, filters)? {
-                list.push(self.network_details(network));
+                list.push(NetworkDetails { network, members: Vec::new() });
             }
         }
+        self.add_members(&mut list);
         Ok(list)
     }
 
     /// Returns a network with its running containers.
     pub(crate) fn network(&self, name: &str) -> Result<NetworkDetails> {
-        Ok(self.network_details(self.find(name)?))
+        let mut details = NetworkDetails { network: self.find(name)?, members: Vec::new() };
+        self.add_members(std::slice::from_mut(&mut details));
+        Ok(details)
     }
 
     /// Containers that name a network, running or not, by id.
@@ -38,28 +42,39 @@ impl NetworkService {
         users.map(|container| container.id.clone()).collect()
     }
 
-    fn network_details(&self, network: Network) -> NetworkDetails {
-        let mut members = Vec::new();
-        for container in self.containers.all() {
-            let record = container.record();
+    /// Adds each network's running containers, in one pass over all containers.
+    fn add_members(&self, list: &mut [NetworkDetails]) {
+        let position_of = |driver| list.iter().position(|it| it.network.driver == driver);
+        let (host, none) = (position_of(NetworkDriver::Host), position_of(NetworkDriver::Null));
+        let ids = list.iter().map(|details| details.network.id.clone());
+        let positions: HashMap<String, usize> = ids.zip(0..).collect();
+
+        let mut add = |record: &Record| {
             if !record.state.status.is_alive() {
-                continue;
+                return;
             }
-            let endpoint = match (&record.host.network_mode, network.driver) {
-                (NetworkMode::Host, NetworkDriver::Host)
-                | (NetworkMode::None, NetworkDriver::Null) => None,
-                _ => {
-                    let mut own = record.networks.endpoints.into_values();
-                    let found = own.find(|endpoint| endpoint.network_id == network.id);
-                    match found.and_then(|endpoint| endpoint.active) {
-                        Some(active) => Some(active),
-                        None => continue,
-                    }
-                }
+            let by_mode = match record.host.network_mode {
+                NetworkMode::Host => host,
+                NetworkMode::None => none,
+                _ => None,
             };
-            members.push(NetworkMember { container_id: record.id, name: record.name, endpoint });
-        }
-        NetworkDetails { network, members }
+            let by_endpoint = record.networks.endpoints.values().filter_map(|endpoint| {
+                let position = *positions.get(&endpoint.network_id)?;
+                let active = endpoint.active.as_ref().filter(|_| Some(position) != by_mode)?;
+                Some((position, Some(active.clone())))
+            });
+
+            for (position, endpoint) in by_endpoint.chain(by_mode.map(|position| (position, None)))
+            {
+                let member = NetworkMember {
+                    container_id: record.id.clone(),
+                    name: record.name.clone(),
+                    endpoint,
+                };
+                list[position].members.push(member);
+            }
+        };
+        self.containers.all().iter().for_each(|container| container.look(&mut add));
     }
 
     fn network_matches(&self, network: &Network, filters: &Filters) -> Result<bool> {
