@@ -34,10 +34,10 @@ impl ImageService {
         for container in self.containers.all() {
             let id = container.id.clone();
             let running = container.status().is_alive();
-            let record = container.record();
-            let mounted = record.mounts.iter().filter(|mount| mount.kind == MountKind::Image);
-            let images: BTreeSet<String> =
-                mounted.map(|mount| mount.name.clone()).chain([record.image_id]).collect();
+            let images: BTreeSet<String> = container.look(|record| {
+                let mounted = record.mounts.iter().filter(|mount| mount.kind == MountKind::Image);
+                mounted.map(|mount| &mount.name).chain([&record.image_id]).cloned().collect()
+            });
             for image in images {
                 uses.entry(image).or_default().push(ContainerUse { id: id.clone(), running });
             }
