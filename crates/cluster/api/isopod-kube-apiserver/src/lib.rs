@@ -35,6 +35,7 @@ mod discovery;
 mod duplicates;
 mod encode;
 mod event_limits;
+mod fence;
 mod filter;
 mod flow_control;
 mod health;

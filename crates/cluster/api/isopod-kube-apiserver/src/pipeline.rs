@@ -195,6 +195,7 @@ impl Pipeline {
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
         let _inflight = self.metrics.start_request(exchange.info.verb);
         self.authorize(&user, exchange).await?;
+        crate::fence::check(&self.objects, &exchange.parts.headers).await?;
 
         if exchange.info.path.starts_with(ROUTES_PATH) {
             return self

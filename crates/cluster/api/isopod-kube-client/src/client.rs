@@ -17,13 +17,18 @@ use crate::error::TransportError;
 use crate::page::Page;
 use crate::token::BearerToken;
 use crate::transport::Transport;
-use crate::{Body, Config, ConfigError, Error, Key, Object, Query, Resource, Upgraded, Watch};
+use crate::{
+    Body, Config, ConfigError, Error, Key, Object, Query, Resource, Upgraded, Watch, failover,
+};
 
 /// A little longer than the server's own limit for a request.
 const TIMEOUT: Duration = Duration::from_secs(70);
 const THROTTLE_RETRIES: u32 = 10;
 const PAGE_SIZE: &str = "500";
 const JSON: &str = "application/json";
+/// The header `NAMESPACE/NAME TRANSITIONS`, by which isopod's API server refuses the writes of a
+/// former leader. Other servers ignore it.
+const FENCE_HEADER: &str = "isopod-lease";
 
 /// The formats of a patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +62,8 @@ pub struct Client {
     token: BearerToken,
     agent: Arc<str>,
     observer: Option<Observer>,
+    /// The value of [`FENCE_HEADER`], for a client that works under a Lease.
+    fence: Option<Arc<str>>,
 }
 
 /// A callback for each attempt at a request: its method, the status if a response came, and the
@@ -73,6 +80,7 @@ impl Client {
             token: BearerToken::new(config),
             agent: agent.into(),
             observer: None,
+            fence: None,
         })
     }
 
@@ -86,6 +94,17 @@ impl Client {
     #[must_use]
     pub fn with_observer(&self, observer: Observer) -> Self {
         Self { observer: Some(observer), ..self.clone() }
+    }
+
+    /// Returns a client whose writes fail once a Lease has had more than this many transitions.
+    pub(crate) fn fenced(&self, lease: &Key, transitions: i64) -> Self {
+        Self { fence: Some(format!("{lease} {transitions}").into()), ..self.clone() }
+    }
+
+    /// Changes to another server at once if the one in use is slow to answer. A caller that has
+    /// reason to believe that a machine is lost need not wait for the periodic check.
+    pub async fn suspect_server(&self) {
+        failover::check_now(&self.transport).await;
     }
 
     /// Returns the server's URL.
@@ -311,6 +330,9 @@ impl Client {
         body: Bytes,
     ) -> Result<Response<Body>, TransportError> {
         headers.insert(USER_AGENT, self.agent.parse()?);
+        if let Some(fence) = self.fence.as_deref().filter(|_| method != Method::GET) {
+            headers.insert(FENCE_HEADER, fence.parse()?);
+        }
         self.token.authorize(&mut headers)?;
         let mut request = Request::builder().method(method).uri(path).body(Full::new(body))?;
         *request.headers_mut() = headers;

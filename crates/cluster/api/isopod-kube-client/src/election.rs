@@ -2,12 +2,14 @@
 
 mod sole;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{Client, Error, Key, Object, Resource};
+use crate::{Client, Error, Informer, Key, Object, Query, Resource};
 
 const LEASE_SECONDS: u64 = 15;
 const LEASE_SECONDS_MAX: u64 = 120;
@@ -88,6 +90,62 @@ impl Leadership {
     /// that is stable across restarts must never run twice.
     /// `term` is the one that [`Self::hold`] returned, or at first the default.
     pub async fn acquire(client: &Client, key: &Key, identity: &str, term: LeaseTerm) -> Self {
+        Self::compete(client, key, identity, term, &Notify::new()).await
+    }
+
+    /// Like [`Self::acquire`], but also watches the Lease, and so begins as soon as
+    /// [`Self::pass_on`] has freed it or given it to `identity`. All writes under such a Lease
+    /// must go through [`Self::fence`].
+    pub async fn acquire_watching(
+        client: &Client,
+        key: &Key,
+        identity: &str,
+        term: LeaseTerm,
+    ) -> Self {
+        let offered = Arc::new(Notify::new());
+        let notifier = Arc::clone(&offered);
+        let own = identity.to_owned();
+        let leases = Informer::start(client, &Resource::LEASES, Query::named(key));
+        leases.on_change(move |change| {
+            if is_open_to(change.object(), &own) {
+                notifier.notify_one();
+            }
+        });
+        Self::compete(client, key, identity, term, &offered).await
+    }
+
+    /// Takes a Lease from a candidate on `machine` before it expires, and gives it to the identity
+    /// `successor`, or to any if that is empty. Returns whether that machine had it.
+    ///
+    /// The holder may still be working, so it must use [`Self::fence`].
+    pub async fn pass_on(
+        client: &Client,
+        key: &Key,
+        machine: &str,
+        successor: &str,
+    ) -> Result<bool, Error> {
+        let Some(mut lease) = client.find(&Resource::LEASES, key).await? else { return Ok(false) };
+        if sole::server_of(holder(&lease)) != Some(machine) {
+            return Ok(false);
+        }
+        lease["spec"] = new_spec(successor, LeaseTerm::default(), transitions(&lease) + 1);
+        client.update(&Resource::LEASES, &lease).await?;
+        Ok(true)
+    }
+
+    /// Returns a client whose writes isopod's API server refuses once the Lease has changed hands.
+    pub fn fence(&self, client: &Client) -> Client {
+        client.fenced(&self.lease.key(), transitions(&self.lease))
+    }
+
+    /// Tries to take the Lease at intervals, and whenever it is `offered`.
+    async fn compete(
+        client: &Client,
+        key: &Key,
+        identity: &str,
+        term: LeaseTerm,
+        offered: &Notify,
+    ) -> Self {
         let mut seen = Observation { revision: 0, duration: Duration::ZERO, since: Instant::now() };
         loop {
             let renewed = Instant::now();
@@ -102,7 +160,7 @@ impl Leadership {
                         next_alone_check: renewed,
                     };
                 }
-                Ok(None) => sleep(FOLLOWER_INTERVAL).await,
+                Ok(None) => drop(timeout(FOLLOWER_INTERVAL, offered.notified()).await),
                 Err(error) => {
                     tracing::debug!(lease = %key, "cannot acquire: {error}");
                     sleep(RETRY_INTERVAL).await;
@@ -153,7 +211,7 @@ impl Leadership {
         }
 
         match sole::Leases::read(&self.client).await {
-            Ok(leases) if leases.is_alone(self.lease["spec"]["holderIdentity"].text()) => {
+            Ok(leases) if leases.is_alone(holder(&self.lease)) => {
                 return Some(leases);
             }
             Ok(_) => {}
@@ -189,7 +247,10 @@ impl Leadership {
             // An earlier renewal may have been written although its response was lost.
             Err(error) if error.is_conflict() => {
                 let lease = self.client.get(&Resource::LEASES, &self.lease.key()).await?;
-                if lease["spec"]["holderIdentity"] != self.lease["spec"]["holderIdentity"] {
+                // A Lease that has been away and come back needs a new fence.
+                if holder(&lease) != holder(&self.lease)
+                    || transitions(&lease) != transitions(&self.lease)
+                {
                     return Ok(false);
                 }
                 self.lease = lease;
@@ -209,19 +270,14 @@ async fn try_acquire(
     term: LeaseTerm,
     seen: &mut Observation,
 ) -> Result<Option<Value>, Error> {
-    let now = crate::now_micro();
-    let spec = |transitions: i64| {
-        json!({"holderIdentity": identity, "leaseDurationSeconds": term.seconds,
-            "acquireTime": now, "renewTime": now, "leaseTransitions": transitions})
-    };
     let Some(mut lease) = client.find(&Resource::LEASES, key).await? else {
         let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-            "metadata": {"name": key.name, "namespace": key.namespace}, "spec": spec(0)});
+            "metadata": {"name": key.name, "namespace": key.namespace},
+            "spec": new_spec(identity, term, 0)});
         return client.create(&Resource::LEASES, &lease).await.map(Some);
     };
 
-    let holder = lease["spec"]["holderIdentity"].text();
-    if !holder.is_empty() && holder != identity {
+    if !is_open_to(&lease, identity) {
         let revision = lease.revision();
         let duration = duration_for(client, &lease, identity).await;
         if (seen.revision, seen.duration) != (revision, duration) {
@@ -232,18 +288,35 @@ async fn try_acquire(
         }
     }
 
-    let changes_holder = holder != identity;
-    let transitions = lease["spec"]["leaseTransitions"].int() + i64::from(changes_holder);
-    lease["spec"] = spec(transitions);
+    let changes_holder = holder(&lease) != identity;
+    lease["spec"] = new_spec(identity, term, transitions(&lease) + i64::from(changes_holder));
     client.update(&Resource::LEASES, &lease).await.map(Some)
+}
+
+fn new_spec(identity: &str, term: LeaseTerm, transitions: i64) -> Value {
+    let now = crate::now_micro();
+    json!({"holderIdentity": identity, "leaseDurationSeconds": term.seconds,
+        "acquireTime": now, "renewTime": now, "leaseTransitions": transitions})
+}
+
+fn holder(lease: &Value) -> &str {
+    lease["spec"]["holderIdentity"].text()
+}
+
+fn transitions(lease: &Value) -> i64 {
+    lease["spec"]["leaseTransitions"].int()
+}
+
+/// Returns whether `identity` may take a Lease without waiting.
+fn is_open_to(lease: &Value, identity: &str) -> bool {
+    holder(lease).is_empty() || holder(lease) == identity
 }
 
 /// Returns the time for which another holder's Lease must stay unchanged before `identity` takes it.
 async fn duration_for(client: &Client, lease: &Value, identity: &str) -> Duration {
     if sole::is_marked(lease) {
-        let holder = lease["spec"]["holderIdentity"].text();
         match sole::Leases::read(client).await {
-            Ok(leases) if leases.is_on_other_server(identity, holder) => {
+            Ok(leases) if leases.is_on_other_server(identity, holder(lease)) => {
                 return Duration::from_secs(LEASE_SECONDS);
             }
             Ok(_) => {}

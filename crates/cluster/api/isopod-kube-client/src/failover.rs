@@ -94,19 +94,39 @@ pub(crate) async fn monitor(transport: Weak<Transport>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some(transport) = transport.upgrade() else { return };
-        let dialer = transport.dialer.get();
-        if dialer.endpoints.len() < 2 || !transport.is_busy().await {
-            continue;
-        }
-
-        let Some(request) = readiness_request(&dialer) else { continue };
-        let answer = timeout(CHECK_TIMEOUT, transport.send(request)).await;
-        if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
-            continue;
-        }
-        if let Some(ready) = find(&dialer, Need::Ready).await {
-            let has_timed_out = answer.is_err();
+        if let Some(Alternative { ready, has_timed_out }) =
+            find_alternative(&transport, CHECK_TIMEOUT).await
+        {
             transport.switch_to(ready, has_timed_out).await;
         }
     }
+}
+
+/// Like one round of [`monitor`], with little patience. So the connections to a server that is
+/// only slow stay open if it is also the first to be ready.
+pub(crate) async fn check_now(transport: &Transport) {
+    if let Some(Alternative { ready, .. }) = find_alternative(transport, STAGGER).await {
+        transport.switch_to(ready, false).await;
+    }
+}
+
+/// A server that is ready, after the one in use has failed its check.
+struct Alternative {
+    ready: Arc<Endpoint>,
+    /// Whether that check got no answer.
+    has_timed_out: bool,
+}
+
+async fn find_alternative(transport: &Transport, patience: Duration) -> Option<Alternative> {
+    let dialer = transport.dialer.get();
+    if dialer.endpoints.len() < 2 || !transport.is_busy().await {
+        return None;
+    }
+
+    let answer = timeout(patience, transport.send(readiness_request(&dialer)?)).await;
+    if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
+        return None;
+    }
+    let ready = find(&dialer, Need::Ready).await?;
+    Some(Alternative { ready, has_timed_out: answer.is_err() })
 }

@@ -57,15 +57,17 @@ pub async fn run(
     let pods = pods.unwrap_or_else(|| Arc::new(SharedReflector::new(&client, Resource::PODS)));
     let signer = signing_ca
         .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
-        .transpose()?;
+        .transpose()?
+        .map(Arc::new);
     let settings =
         Settings { cluster_cidrs, root_ca, signs_certificates: signer.is_some(), ..periods };
     let recorder = Recorder::start(&client, "kube-controller-manager", "");
-    let executor = Arc::new(requests::Executor::new(client.clone(), signer));
     let lease = Key::new("kube-system", "kube-controller-manager");
     let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire(&client, &lease, &identity, term).await;
+        let leadership = Leadership::acquire_watching(&client, &lease, &identity, term).await;
+        let fenced = leadership.fence(&client);
+        let executor = Arc::new(requests::Executor::new(fenced.clone(), signer.clone()));
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());
@@ -84,7 +86,7 @@ pub async fn run(
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the controllers lost their lease and wait for it");
             }
-            never = isopod_kube_replicas::run_controller(&client, &recorder) => match never {},
+            never = isopod_kube_replicas::run_controller(&fenced, &recorder) => match never {},
             () = driver::drive(manager, &pods, &executor, &recorder, metrics.as_deref()) => {}
         }
         if let Some(metrics) = &metrics {

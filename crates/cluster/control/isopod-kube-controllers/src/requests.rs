@@ -24,7 +24,7 @@ const RESERVED_SEATS: usize = 2;
 
 pub(crate) struct Executor {
     pub(crate) client: Client,
-    signer: Option<Signer>,
+    signer: Option<Arc<Signer>>,
     shared_seats: Semaphore,
     reserved_seats: Mutex<HashMap<&'static str, Arc<Semaphore>>>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Lane {
 }
 
 impl Executor {
-    pub(crate) fn new(client: Client, signer: Option<Signer>) -> Self {
+    pub(crate) fn new(client: Client, signer: Option<Arc<Signer>>) -> Self {
         let shared_seats = Semaphore::new(SHARED_SEATS);
         Self { client, signer, shared_seats, reserved_seats: Mutex::default() }
     }

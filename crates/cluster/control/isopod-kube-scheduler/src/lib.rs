@@ -30,12 +30,14 @@ pub async fn run(
     pods: &SharedReflector<WatchedPod>,
     metrics: Arc<Metrics>,
 ) -> std::convert::Infallible {
-    let executor =
-        requests::Executor { client: client.clone(), recorder: Recorder::start(&client, NAME, "") };
+    let recorder = Recorder::start(&client, NAME, "");
     let lease = Key::new("kube-system", "kube-scheduler");
     let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire(&client, &lease, &options.identity, term).await;
+        let leadership =
+            Leadership::acquire_watching(&client, &lease, &options.identity, term).await;
+        let executor =
+            requests::Executor { client: leadership.fence(&client), recorder: recorder.clone() };
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());

@@ -55,7 +55,7 @@ impl Leases {
 }
 
 /// Returns the machine in an identity of the form `MACHINE_SUFFIX`.
-fn server_of(identity: &str) -> Option<&str> {
+pub(super) fn server_of(identity: &str) -> Option<&str> {
     identity.rsplit_once('_').map(|(machine, _)| machine)
 }
 
