@@ -24,7 +24,7 @@ pub use self::objects::storage_class;
 use crate::failover::excluded;
 use crate::group::{self, Groups, Record};
 use crate::report::{health, obstacle};
-use crate::{Error, Group, Result, decode, is_replicated};
+use crate::{Error, Group, Result, decode, is_replicated, shutdown};
 
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -36,13 +36,22 @@ struct Controller<'a> {
     volumes: TypedInformer<PersistentVolume>,
     nodes: TypedInformer<Node>,
     pods: TypedInformer<Pod>,
-    /// The time since which a standby, by group and seat, has been neither current nor catching up.
-    degraded_since: BTreeMap<(String, u64), Instant>,
+    /// The shortcoming of each group's standby, by the group's ID, and the time at which it began.
+    degraded_since: BTreeMap<String, (Degradation, Instant)>,
     /// The time at which each singleton on a former primary, by UID, was told to stop.
     stopping_since: BTreeMap<String, Instant>,
     /// The last warning of each waiting claim, by the claim's UID, so that none is repeated.
     warnings: BTreeMap<String, String>,
     has_namespace: bool,
+}
+
+/// A reason to replace a standby if it lasts. Each has the standby's seat.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Degradation {
+    /// It is neither current nor catching up.
+    OutOfTouch(u64),
+    /// It is current, but could not run the pods.
+    Unfit(u64),
 }
 
 /// Runs the controller. It is idle until the cluster has a record or a replicated claim.
@@ -70,9 +79,14 @@ pub async fn run(client: &Client, recorder: &Recorder) -> Infallible {
     controller.volumes.synced().await;
     controller.nodes.synced().await;
     controller.pods.synced().await;
+
+    // The pods are down from a claim until the next pass.
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    controller.groups.on_change(move |_| notifier.notify_one());
     loop {
         controller.pass().await;
-        tokio::time::sleep(PASS_INTERVAL).await;
+        tokio::time::timeout(PASS_INTERVAL, changed.notified()).await.ok();
     }
 }
 
@@ -108,7 +122,7 @@ impl Controller<'_> {
         }
 
         let groups = self.readable_groups();
-        self.forget_recovered_standbys(&groups);
+        self.degraded_since.retain(|id, _| groups.iter().any(|group| group.id() == id));
         self.forget_stopped_singletons();
         log("label the primaries of replicated volumes", self.label_nodes().await);
         for group in &groups {
@@ -120,15 +134,22 @@ impl Controller<'_> {
         self.admit_claims().await;
     }
 
-    /// Keeps the times of only those standbys that are neither current nor catching up.
-    fn forget_recovered_standbys(&mut self, groups: &[Group]) {
-        self.degraded_since.retain(|(id, seat), _| {
-            groups.iter().any(|group| {
-                let roles = &group.record.roles;
-                let is_degraded = matches!(roles.state, State::Blank | State::Stale);
-                group.id() == id && roles.standby.seat == *seat && is_degraded
-            })
-        });
+    /// Returns the time for which a group's standby has had its present shortcoming.
+    fn track_standby(&mut self, group: &Group, health: Health) -> Duration {
+        let roles = &group.record.roles;
+        let degradation = match (roles.state, health) {
+            (State::Blank | State::Stale, _) => Degradation::OutOfTouch(roles.standby.seat),
+            (State::Current, Health::Cordoned) => Degradation::Unfit(roles.standby.seat),
+            (State::Current | State::Syncing, _) => {
+                self.degraded_since.remove(group.id());
+                return Duration::ZERO;
+            }
+        };
+
+        let known = self.degraded_since.get(group.id()).filter(|(old, _)| *old == degradation);
+        let since = known.map_or_else(Instant::now, |(_, since)| *since);
+        self.degraded_since.insert(group.id().to_owned(), (degradation, since));
+        since.elapsed()
     }
 
     /// Returns the groups whose records could be decoded. The watch has logged the others.
@@ -147,26 +168,30 @@ impl Controller<'_> {
             return self.delete_record_if_unused(group).await;
         }
 
-        // Every standby gets a time here. The next pass forgets it again unless it is degraded.
-        let standby = (group.id().to_owned(), record.roles.standby.seat);
-        let since = *self.degraded_since.entry(standby).or_insert_with(Instant::now);
         let pods = self.pods_of(group);
         let mut spares = self.candidates(&pods);
         spares.retain(|node| record.roles.member(node).is_none());
         let report = record.reports.get(group.primary());
+        let is_failing = |node: &str| record.reports.get(node).is_some_and(|it| it.is_failing);
         let primary = self.health_for(group.primary(), &pods);
         let standby = match primary {
             // One pod that cannot follow must not keep the others down.
             Health::Down | Health::Removed => self.health(group.standby()),
+            _ if is_failing(group.primary()) => self.health(group.standby()),
             Health::Open | Health::Cordoned => self.health_for(group.standby(), &pods),
         };
+        let primary_node = self.nodes.get(&Key::new("", group.primary()));
+        let is_shutting_down = primary_node.is_some_and(|node| shutdown::is_announced(&node));
         let survey = Survey {
             primary,
             is_primary_sound: report.is_some_and(|it| it.is_complete && it.problem.is_none()),
+            is_primary_failing: is_failing(group.primary()),
             standby,
+            is_standby_failing: is_failing(group.standby()),
             spare: spares.first().map(String::as_str),
-            are_pods_settled: self.are_pods_settled(group),
-            degraded_for: since.elapsed(),
+            is_spare_fit: spares.first().is_some_and(|node| self.can_run(node, &pods)),
+            are_pods_settled: self.are_pods_settled(group) && !is_shutting_down,
+            degraded_for: self.track_standby(group, standby),
         };
         record.roles = supervise(&record.roles, &survey);
         record.reports.retain(|node, _| record.roles.member(node).is_some());

@@ -9,8 +9,9 @@ use isopod_kube_types::core::{Node, PersistentVolumeClaim, TaintEffect};
 use isopod_kube_types::lean::Pod;
 use isopod_replication::{Health, State};
 
+use crate::group::{Obstacle, Record};
 use crate::report::health;
-use crate::{Group, Result, decode};
+use crate::{Group, Result, decode, shutdown};
 
 /// Returns the pods that have not ended, and use one of the named claims.
 pub(crate) fn users(mut pods: Vec<Arc<Pod>>, is_chosen: impl Fn(&str) -> bool) -> Vec<Arc<Pod>> {
@@ -32,6 +33,21 @@ pub(crate) fn excluded<'a>(node: &Node, pods: &'a [Arc<Pod>]) -> Option<&'a Arc<
 impl Group {
     /// Returns [`Self::problems`], in the light of the nodes' health and the pods' constraints.
     pub async fn examine(&self, client: &Client) -> Result<Vec<String>> {
+        let (nodes, pods) = self.nodes_and_pods(client).await?;
+        Ok(self.problems_among(&nodes, &pods))
+    }
+
+    /// Returns why the standby could not take over now.
+    pub async fn handover_obstacle(&self, client: &Client) -> Result<Option<String>> {
+        if self.record.roles.state != State::Current {
+            return Ok(Some(self.problems().join("; ")));
+        }
+        let (nodes, pods) = self.nodes_and_pods(client).await?;
+        Ok(self.unfit_standby(&nodes, &pods))
+    }
+
+    /// Returns all nodes, and the pods that use the group's volumes.
+    async fn nodes_and_pods(&self, client: &Client) -> Result<(Vec<Node>, Vec<Arc<Pod>>)> {
         let nodes = client.list(&Resource::NODES, &Query::default()).await?;
         let nodes: Vec<Node> = nodes.into_iter().map(decode).collect();
 
@@ -43,7 +59,21 @@ impl Group {
         let pods = client.list(&Resource::PODS, &query).await?;
         let pods = pods.into_iter().map(|pod| Arc::new(decode(pod))).collect();
         let pods = users(pods, |name| claims.iter().any(|claim| claim.name() == name));
-        Ok(self.problems_among(&nodes, &pods))
+        Ok((nodes, pods))
+    }
+
+    /// Records why the standby could not start the pods, as for a lack of room or of an image.
+    pub async fn set_standby_obstacle(
+        &self,
+        client: &Client,
+        reason: Option<String>,
+    ) -> Result<()> {
+        let standby_obstacle =
+            reason.map(|reason| Obstacle { node: self.standby().into(), reason });
+        if standby_obstacle != self.record.standby_obstacle {
+            self.swap(client, Record { standby_obstacle, ..self.record.clone() }).await?;
+        }
+        Ok(())
     }
 
     fn problems_among(&self, nodes: &[Node], pods: &[Arc<Pod>]) -> Vec<String> {
@@ -55,10 +85,16 @@ impl Group {
         }
 
         let mut problems = self.problems();
-        if let Some(obstacle) = obstacle(self.standby(), find(self.standby()), pods) {
-            problems.push(format!("the volumes of {} cannot fail over: {obstacle}", self.title()));
-        }
+        problems.extend(self.unfit_standby(nodes, pods));
         problems
+    }
+
+    fn unfit_standby(&self, nodes: &[Node], pods: &[Arc<Pod>]) -> Option<String> {
+        let name = self.standby();
+        let recorded = self.record.standby_obstacle.as_ref().filter(|it| it.node == name);
+        let found = obstacle(name, nodes.iter().find(|node| node.name() == name), pods);
+        let obstacle = found.or_else(|| Some(recorded?.reason.clone()))?;
+        Some(format!("the volumes of {} cannot fail over: {obstacle}", self.title()))
     }
 
     fn lost_only_copy(&self) -> String {
@@ -81,6 +117,9 @@ impl Group {
 fn obstacle(name: &str, standby: Option<&Node>, pods: &[Arc<Pod>]) -> Option<String> {
     match health(standby) {
         Health::Down | Health::Removed => None,
+        Health::Cordoned if standby.is_some_and(shutdown::is_announced) => {
+            Some(format!("their standby {name} is shutting down"))
+        }
         Health::Cordoned => {
             Some(format!("their standby {name} is cordoned; run `isopod kubectl uncordon {name}`"))
         }
@@ -100,7 +139,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::group::{Record, Report};
+    use crate::group::Report;
 
     fn node(name: &str, state: &str) -> Node {
         let ready = if state == "down" { "Unknown" } else { "True" };
@@ -108,9 +147,23 @@ mod tests {
             (state == "tainted").then(|| json!({"key": "k", "effect": "NoSchedule"})),
         );
         let disk = if state == "slow" { "hdd" } else { "ssd" };
-        decode(json!({"metadata": {"name": name, "labels": {"disk": disk}},
+        let annotation = if state == "stopping" { shutdown::ANNOTATION } else { "other" };
+        decode(json!({
+            "metadata": {"name": name, "labels": {"disk": disk}, "annotations": {annotation: "true"}},
             "spec": {"unschedulable": state == "cordoned", "taints": taints},
             "status": {"conditions": [{"type": "Ready", "status": ready}]}}))
+    }
+
+    #[test]
+    fn a_recorded_obstacle_ends_with_its_nodes_role() {
+        let nodes = [node("a", "up"), node("b", "up")];
+        for (name, count) in [("b", 1), ("a", 0), ("c", 0)] {
+            let roles = Roles { state: State::Current, ..Roles::new("a", "b") };
+            let mut record = Record::new("shop", "", 7700, roles, 100);
+            record.standby_obstacle =
+                Some(Obstacle { node: name.into(), reason: "no room".into() });
+            assert_eq!(Group::new(record, "uid").problems_among(&nodes, &[]).len(), count);
+        }
     }
 
     #[test]
@@ -122,6 +175,7 @@ mod tests {
             (State::Current, "cordoned", "up", None),
             (State::Current, "down", "up", None),
             (State::Current, "up", "cordoned", Some("uncordon b")),
+            (State::Current, "up", "stopping", Some("b is shutting down")),
             (State::Current, "up", "slow", Some("the pod db may not run on their standby b")),
             (State::Current, "up", "tainted", Some("the pod db may not run on their standby b")),
             (State::Stale, "up", "down", Some("on a: b is not connected")),

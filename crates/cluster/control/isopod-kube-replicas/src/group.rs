@@ -8,7 +8,7 @@ use isopod_kube_client::{Client, Key, Query, Resource, TypedInformer};
 use isopod_kube_types::core::Secret;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Bytes, Json, Meta};
-use isopod_replication::Roles;
+use isopod_replication::{Handover, Roles};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -17,6 +17,10 @@ use crate::{Error, Result, decode};
 pub(crate) const NAMESPACE: &str = "isopod-replicas";
 /// The prefix of the label that a group's primary has.
 pub(crate) const PRIMARY_LABEL_PREFIX: &str = "replicas.isopod.io/";
+/// The value of that label, which the group's volumes select.
+pub(crate) const PRIMARY: &str = "primary";
+/// Its value during a planned handover, so that no new pod starts on the volumes.
+pub(crate) const LEAVING: &str = "leaving";
 /// The TCP ports of groups. A group's port is also its DRBD minor.
 pub const PORTS: std::ops::RangeInclusive<u16> = 7700..=7799;
 /// The number of low bits of an epoch that the protocol increments. The higher bits rise only when
@@ -67,6 +71,15 @@ pub(crate) struct Record {
     pub(crate) volumes: BTreeMap<String, VolumeState>,
     /// The members' reports by their names.
     pub(crate) reports: BTreeMap<String, Report>,
+    /// The reason why a node could not start the pods, which counts while that node is the standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) standby_obstacle: Option<Obstacle>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Obstacle {
+    pub(crate) node: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +101,9 @@ pub(crate) struct Report {
     /// Whether the member's copy could be mounted, however stale it is.
     pub(crate) is_complete: bool,
     pub(crate) problem: Option<String>,
+    /// Whether the copy cannot serve, or on a standby, has lately lost its role for that reason.
+    #[serde(default)]
+    pub(crate) is_failing: bool,
 }
 
 /// A cache of all records. One that cannot be read stays in it as its error.
@@ -102,7 +118,8 @@ fn decode_and_log(json: Value) -> Result<Group> {
     Group::decode(json).inspect_err(|error| tracing::warn!("{error}"))
 }
 
-fn query() -> Query {
+/// Returns the query for the Secrets that hold the records.
+pub fn query() -> Query {
     let mut query = Query::with_fields(format!("type={SECRET_TYPE}"));
     query.namespace = NAMESPACE.into();
     query
@@ -131,6 +148,7 @@ impl Record {
             is_deleted: false,
             volumes: BTreeMap::new(),
             reports: BTreeMap::new(),
+            standby_obstacle: None,
         }
     }
 
@@ -211,6 +229,11 @@ impl Group {
         format!("{PRIMARY_LABEL_PREFIX}{}", self.id())
     }
 
+    /// Returns the value that the primary's label should have.
+    pub(crate) fn primary_label_value(&self) -> &'static str {
+        if self.record.roles.handover == Some(Handover::Planned) { LEAVING } else { PRIMARY }
+    }
+
     /// Returns the path at which the primary's pods find a volume.
     pub(crate) fn volume_path(&self, volume: &str) -> PathBuf {
         Path::new(RUN_DIRECTORY).join(self.id()).join(VOLUMES).join(volume)
@@ -223,6 +246,17 @@ mod tests {
 
     fn shop() -> Group {
         Group::new(Record::new("shop", "shop", 7700, Roles::new("b", "a"), 1 << 30), "uid")
+    }
+
+    #[test]
+    fn the_first_form_of_a_record_is_read() {
+        let text = r#"{"version": 1, "namespace": "shop", "name": "shop", "port": 7700, "secret": "s",
+            "roles": {"epoch": 3, "primary": {"node": "a", "seat": 0},
+                "standby": {"node": "b", "seat": 0}, "state": "Current", "handover": null},
+            "sizeBytes": 1, "desiredBytes": 1, "isFormatted": true, "isDeleted": false, "volumes": {},
+            "reports": {"a": {"reservedBytes": 1, "isComplete": true, "problem": null}}}"#;
+        let record: Record = serde_json::from_str(text).unwrap();
+        assert!(!record.reports["a"].is_failing && record.roles.successor.is_none());
     }
 
     #[test]

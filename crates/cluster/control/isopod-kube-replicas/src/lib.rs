@@ -16,13 +16,14 @@ mod group;
 mod node;
 mod program;
 mod report;
+pub mod shutdown;
 mod support;
 
 use isopod_kube_types::{Kind, decode_lossy};
 
 pub use {
     controller::{run as run_controller, storage_class},
-    group::{Group, PORTS},
+    group::{Group, PORTS, query as records_query},
     node::{NodeOptions, run as run_node},
     report::{check_nodes, lack},
     support::announce,

@@ -1,8 +1,10 @@
 //! The agent on a node. It runs a thread for each group of which the node has or needs a copy.
 
+mod disk;
 mod drbd;
 mod filesystem;
 mod image;
+mod maintenance;
 mod users;
 mod worker;
 

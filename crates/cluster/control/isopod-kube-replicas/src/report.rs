@@ -8,7 +8,7 @@ use isopod_kube_types::{ConditionType, Meta};
 use isopod_replication::{Health, State};
 
 use crate::group::COUNTER_BITS;
-use crate::{Error, Group, Result, SUPPORT_ANNOTATION};
+use crate::{Error, Group, Result, SUPPORT_ANNOTATION, shutdown};
 
 /// Returns what a node lacks to hold a copy.
 pub fn lack(node: &Node) -> Option<&str> {
@@ -25,7 +25,7 @@ pub(crate) fn health(node: Option<&Node>) -> Health {
     let is_silent = node.is_silent();
     if is_silent || !node.status.conditions.is_true(ConditionType::Ready) {
         Health::Down
-    } else if node.spec.unschedulable {
+    } else if node.spec.unschedulable || shutdown::is_announced(node) {
         Health::Cordoned
     } else {
         Health::Open

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::{Handover, Member, Roles, State};
 
-/// The time for which a standby may stay away. A reboot should not cost a full copy.
+/// The time for which a standby may stay away or unfit. A reboot should not cost a full copy.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// The same for a member of a blank resource, whose replacement costs nothing.
 const REPLACE_BLANK_AFTER: Duration = Duration::from_secs(90);
@@ -30,13 +30,19 @@ pub struct Survey<'a> {
     pub primary: Health,
     /// Whether the primary reports a complete copy, and no problem.
     pub is_primary_sound: bool,
+    /// Whether the primary reports that its copy cannot serve, as on a disk that hangs.
+    pub is_primary_failing: bool,
     /// The standby's node.
     pub standby: Health,
+    /// Whether the standby reports the same, or has lately lost its role for that.
+    pub is_standby_failing: bool,
     /// A third node that could hold a copy.
     pub spare: Option<&'a str>,
+    /// Whether that node could run the pods too.
+    pub is_spare_fit: bool,
     /// Whether the volumes have pods, and all of them run undisturbed on the primary.
     pub are_pods_settled: bool,
-    /// The time for which this standby has been neither current nor catching up.
+    /// The time for which this standby has been out of touch, or if it is current, unfit for the pods.
     pub degraded_for: Duration,
 }
 
@@ -49,7 +55,13 @@ pub fn supervise(roles: &Roles, survey: &Survey<'_>) -> Roles {
     let is_overdue = survey.standby == Health::Removed || survey.degraded_for >= REPLACE_AFTER;
 
     match (roles.state, spare) {
-        (State::Current, _) => Roles { handover: handover(roles, survey), ..roles.clone() },
+        (State::Current, spare) => {
+            // The change leaves one copy for a while, so it must end with a standby that is fit.
+            let is_unfit = survey.standby == Health::Cordoned && is_overdue;
+            let successor = spare.filter(|_| has_primary && is_unfit && survey.is_spare_fit);
+            let successor = successor.map(|member| member.node);
+            Roles { handover: handover(roles, survey), successor, ..roles.clone() }
+        }
         // Without its primary, the stale copy is the one that a person could still promote.
         (State::Stale, Some(standby)) if has_primary && is_overdue => Roles { standby, ..next },
         // Either member may be at fault, so they take turns to leave.
@@ -65,8 +77,12 @@ pub fn supervise(roles: &Roles, survey: &Survey<'_>) -> Roles {
 fn handover(roles: &Roles, survey: &Survey<'_>) -> Option<Handover> {
     // A cordon alone restarts nothing, as in Kubernetes. The first eviction moves all pods.
     let is_draining = !survey.are_pods_settled || roles.handover == Some(Handover::Planned);
+    // The standby has the same blocks, so a damaged file system would go back and forth.
+    let needs_rescue = survey.is_primary_failing && !survey.is_standby_failing;
     match (survey.primary, survey.standby) {
         (Health::Down | Health::Removed, Health::Open) => Some(Handover::Forced),
+        // A planned handover would wait for an unmount that never ends.
+        (_, Health::Open) if needs_rescue => Some(Handover::Forced),
         (Health::Cordoned, Health::Open) if is_draining => Some(Handover::Planned),
         _ => None,
     }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use crate::{Connection, Device, Disk, Handover, Role, Roles, State};
+use crate::{Connection, Device, Disk, Handover, Member, Role, Roles, State};
 
-/// The head start of the side that should win a claim. It outlasts an election in the store.
-const HEAD_START: Duration = Duration::from_secs(8);
+/// The primary's head start when the link breaks. Every failover waits for it.
+const PRIMARY_HEAD_START: Duration = Duration::from_secs(1);
+/// The standby's head start in a handover. It can be long, since it delays only a second fault.
+const STANDBY_HEAD_START: Duration = Duration::from_secs(8);
 
 /// A node's knowledge of its own copy.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,7 +20,8 @@ pub struct Observation {
     pub link_epoch: Option<u64>,
     /// The highest epoch that the node has ever seen.
     pub highest_epoch: u64,
-    /// The time since [`Device::is_replicating`] last held, or since the node began to look.
+    /// The time for which the store has answered while [`Device::is_replicating`] has not held.
+    /// An outage of the store does not count, since the other side could not claim either.
     pub degraded_for: Duration,
     /// Whether a pod has a volume mounted.
     pub is_in_use: bool,
@@ -41,6 +44,8 @@ pub enum Step {
         /// Whether this side gives up the writes that only it has.
         discards: bool,
     },
+    /// Connects a copy that could claim. The swap voids its claims that have timed out.
+    Reconnect(Roles),
     /// Drops the link without telling the peer, so that a primary there freezes.
     Disconnect,
     /// Declares two blank copies equal.
@@ -125,7 +130,8 @@ impl Replica<'_> {
         let has_lost_standby = roles.state == State::Current && state != State::Current;
         if device.is_frozen || has_lost_standby {
             // In a forced handover, the standby gets the head start.
-            let yields = roles.handover == Some(Handover::Forced) && !self.has_waited();
+            let yields =
+                roles.handover == Some(Handover::Forced) && !self.has_waited(STANDBY_HEAD_START);
             return if yields { Step::Wait } else { self.claim() };
         }
         if state != roles.state {
@@ -134,6 +140,9 @@ impl Replica<'_> {
         if roles.handover == Some(Handover::Planned) && !self.seen.is_in_use {
             return Step::Demote;
         }
+        if self.successor().is_some() {
+            return self.claim();
+        }
         self.connect()
     }
 
@@ -141,7 +150,7 @@ impl Replica<'_> {
     fn promote(&self) -> Step {
         let Device { disk, connection, .. } = *self.device;
         // In any handover, the standby gets the head start.
-        let yields = self.roles.handover.is_some() && !self.has_waited();
+        let yields = self.roles.handover.is_some() && !self.has_waited(STANDBY_HEAD_START);
         let has_blank_peer = matches!(connection, Connection::Connected(_, Disk::Inconsistent));
 
         match self.roles.state {
@@ -162,29 +171,45 @@ impl Replica<'_> {
         let should_take_over = match self.roles.handover {
             Some(Handover::Forced) => true,
             Some(Handover::Planned) => !self.device.is_replicating(),
-            None => self.has_waited(),
+            None => self.has_waited(PRIMARY_HEAD_START),
         };
         if is_current && should_take_over { self.claim() } else { self.connect() }
     }
 
     /// Disconnects before it claims, or a resync could begin between the observation and the swap.
     fn claim(&self) -> Step {
-        match self.device.connection {
-            Connection::StandAlone => Step::Claim(self.roles.claimed_by(self.node)),
-            _ => Step::Disconnect,
+        if self.device.connection != Connection::StandAlone {
+            return Step::Disconnect;
         }
+
+        let mut roles = self.roles.claimed_by(self.node);
+        if let Some(node) = self.successor() {
+            roles.standby = Member { node: node.to_owned(), seat: roles.epoch };
+        }
+        Step::Claim(roles)
+    }
+
+    /// Returns the node that is to replace the standby, if this copy serves. Only that copy may
+    /// dismiss a current standby: the controller cannot know that the primary has every write.
+    fn successor(&self) -> Option<&str> {
+        let serves = self.device.role == Role::Primary && self.roles.handover.is_none();
+        self.roles.successor.as_deref().filter(|_| serves)
     }
 
     fn connect(&self) -> Step {
         if self.device.connection != Connection::StandAlone {
             return Step::Wait;
         }
+        if self.roles.state == State::Current && self.device.disk == Disk::UpToDate {
+            let reconnections = self.roles.reconnections.wrapping_add(1);
+            return Step::Reconnect(Roles { reconnections, ..self.roles.clone() });
+        }
         let is_behind = matches!(self.roles.state, State::Stale | State::Syncing);
         Step::Connect { discards: is_behind && self.roles.standby.node == self.node }
     }
 
     /// Returns whether the other side's head start is over.
-    fn has_waited(&self) -> bool {
-        self.seen.degraded_for >= HEAD_START
+    fn has_waited(&self, head_start: Duration) -> bool {
+        self.seen.degraded_for >= head_start
     }
 }

@@ -15,6 +15,13 @@ pub struct Roles {
     pub state: State,
     /// The controller's wish that the standby take over.
     pub handover: Option<Handover>,
+    /// The controller's wish that this node take the place of a current standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+    /// The number of times that a current copy has connected. It exists to change the record, since
+    /// a write without a change gets no new revision.
+    #[serde(default)]
+    pub reconnections: u64,
 }
 
 /// A node with a copy.
@@ -42,9 +49,9 @@ pub enum State {
 /// A reason to change the primary while the link works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Handover {
-    /// The primary is being drained. It unmounts once its pods have stopped.
+    /// The primary is drained or shuts down. It unmounts once its pods have stopped.
     Planned,
-    /// The cluster has lost the primary's node.
+    /// The cluster has lost the primary's node, or its copy does not serve.
     Forced,
 }
 
@@ -53,7 +60,15 @@ impl Roles {
     pub fn new(primary: &str, standby: &str) -> Self {
         let [primary, standby] =
             [primary, standby].map(|node| Member { node: node.to_owned(), seat: 0 });
-        Self { epoch: 0, primary, standby, state: State::Blank, handover: None }
+        Self {
+            epoch: 0,
+            primary,
+            standby,
+            state: State::Blank,
+            handover: None,
+            successor: None,
+            reconnections: 0,
+        }
     }
 
     /// Returns the primary and the standby.
@@ -68,7 +83,8 @@ impl Roles {
 
     /// Returns the roles in which a member has the only current copy.
     pub fn claimed_by(&self, node: &str) -> Self {
-        let mut roles = Self { state: State::Stale, handover: None, ..self.in_next_epoch() };
+        let mut roles =
+            Self { state: State::Stale, handover: None, successor: None, ..self.in_next_epoch() };
         if roles.standby.node == node {
             std::mem::swap(&mut roles.primary, &mut roles.standby);
         }

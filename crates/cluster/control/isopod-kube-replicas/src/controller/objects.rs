@@ -11,11 +11,9 @@ use isopod_kube_types::storage::{StorageClass, VolumeBindingMode};
 use isopod_kube_types::{Kind, Meta};
 use serde_json::json;
 
-use crate::group::NAMESPACE;
+use crate::group::{NAMESPACE, PRIMARY};
 use crate::{CLASS, Group, PROVISIONER, Result};
 
-/// The value of a primary's label.
-pub(super) const PRIMARY: &str = "primary";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// The RBAC group as which the add-ons on every node authenticate.
 const ADDONS: &str = "system:isopod-network";

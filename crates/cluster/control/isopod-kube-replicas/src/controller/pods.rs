@@ -10,7 +10,6 @@ use isopod_replication::Handover;
 use serde_json::{Map, Value, json};
 
 use super::Controller;
-use super::objects::PRIMARY;
 use crate::failover::users;
 use crate::group::{self, PRIMARY_LABEL_PREFIX};
 use crate::{Group, Result};
@@ -39,10 +38,12 @@ impl Controller<'_> {
                     labels.insert(label.to_owned(), Value::Null);
                 }
             }
-            let own = groups.iter().filter(|it| it.primary() == node.name());
-            let missing =
-                own.map(Group::primary_label).filter(|it| node.label(it) != Some(PRIMARY));
-            labels.extend(missing.map(|label| (label, PRIMARY.into())));
+            for group in groups.iter().filter(|it| it.primary() == node.name()) {
+                let label = group.primary_label();
+                if node.label(&label) != Some(group.primary_label_value()) {
+                    labels.insert(label, group.primary_label_value().into());
+                }
+            }
 
             if !labels.is_empty() {
                 let patch = json!({"metadata": {"labels": labels}});

@@ -40,16 +40,16 @@ const DISK_OPTIONS: &[&str] = &[
     "--c-min-rate=20M",
     "--c-fill-target=1M",
 ];
-/// Intervals are in seconds, and time-outs in tenths. A silent peer is dropped after 4 s, and one
-/// whose disk hangs after 18 s.
+/// Intervals are in seconds, and time-outs in tenths. A silent peer is dropped after 2.2 s, which
+/// outlasts a pause of one second, and a peer whose disk hangs after 5.4 s.
 const NET_OPTIONS: &[&str] = &[
     "--protocol=C",
     "--cram-hmac-alg=sha256",
     "--connect-int=2",
-    "--ping-int=2",
-    "--ping-timeout=20",
-    "--timeout=18",
-    "--ko-count=10",
+    "--ping-int=1",
+    "--ping-timeout=12",
+    "--timeout=9",
+    "--ko-count=6",
 ];
 
 #[derive(Clone)]
@@ -64,6 +64,14 @@ pub(super) struct Link {
     pub(super) epoch: u64,
     pub(super) own: IpAddr,
     pub(super) peer: IpAddr,
+}
+
+/// A device's use of its local disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Activity {
+    pub(super) has_open_requests: bool,
+    /// The counters of data written and read, and of writes to the activity log and the bitmap.
+    pub(super) completed: [u64; 4],
 }
 
 /// Loads the kernel modules, and makes DRBD run [`HELPER`] in place of `drbdadm`.
@@ -137,6 +145,12 @@ impl Drbd {
         }
         let unknown = || Error::Refused(format!("{STATUS} has the unknown state {line:?}"));
         parse(line).map(Some).ok_or_else(unknown)
+    }
+
+    /// Returns the device's use of its disk, or `None` if it is not configured.
+    pub(super) fn activity(&self) -> Result<Option<Activity>> {
+        let status = read_optional(Path::new(STATUS))?.unwrap_or_default();
+        Ok(parse_activity(&status, self.minor))
     }
 
     pub(super) fn size_bytes(&self) -> Result<u64> {
@@ -299,6 +313,17 @@ fn parse(line: &str) -> Option<Device> {
     Some(Device { role: parse_role(role)?, disk: parse_disk(disk)?, connection, is_frozen })
 }
 
+/// Reads the line below a device's state, such as `ns:0 nr:8 dw:8 dr:0 al:1 bm:0 lo:2 pe:0`.
+fn parse_activity(status: &str, minor: u16) -> Option<Activity> {
+    let start = format!("{minor}: cs:");
+    let line = status.lines().skip_while(|line| !line.trim_start().starts_with(&start)).nth(1)?;
+    let counter = |name: &str| {
+        line.split_whitespace().find_map(|word| word.strip_prefix(name))?.parse::<u64>().ok()
+    };
+    let completed = [counter("dw:")?, counter("dr:")?, counter("al:")?, counter("bm:")?];
+    Some(Activity { has_open_requests: counter("lo:")? > 0, completed })
+}
+
 fn parse_role(word: &str) -> Option<Role> {
     match word {
         "Primary" => Some(Role::Primary),
@@ -321,6 +346,21 @@ fn parse_disk(word: &str) -> Option<Disk> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_device_has_its_own_counters() {
+        let status = "7700: cs:Unconfigured
+7701: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----
+    ns:9 nr:0 dw:28416 dr:7 al:8 bm:1 lo:2 pe:0 ua:0 ap:2 ep:1 wo:f oos:0
+7702: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----
+    ns:9 nr:0 dw:4 dr:0 al:0 bm:0 lo:0 pe:3 ua:0 ap:3 ep:1 wo:f oos:0";
+        let activity =
+            |has_open_requests, completed| Some(Activity { has_open_requests, completed });
+        assert_eq!(parse_activity(status, 7700), None);
+        assert_eq!(parse_activity(status, 7701), activity(true, [28416, 7, 8, 1]));
+        assert_eq!(parse_activity(status, 7702), activity(false, [4, 0, 0, 0]));
+        assert_eq!(parse_activity(status, 7703), None);
+    }
 
     #[test]
     fn the_states_of_proc_drbd_are_read() {

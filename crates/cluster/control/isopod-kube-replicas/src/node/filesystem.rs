@@ -1,6 +1,6 @@
 //! A group's ext4 file system on its primary.
 //!
-//! `serve` and `unmount` block for as long as the DRBD device is frozen. `withdraw` never does.
+//! `open`, `serve` and `unmount` block for as long as the DRBD device is frozen. `withdraw` never does.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,8 +15,10 @@ use super::drbd::Drbd;
 use super::users;
 use crate::group::{MAX_BYTES, Record, VOLUMES, VolumeState};
 use crate::program::{run, run_accepting};
-use crate::{Result, at};
+use crate::{Error, Result, at};
 
+/// An empty file beside the volumes. Opening it shows whether the file system takes writes.
+const PROBE_FILE: &str = "probe";
 const BLOCK_BYTES: u64 = 4096;
 /// The position and the value of `s_magic` in an ext4 superblock.
 const MAGIC_OFFSET: u64 = 1080;
@@ -41,11 +43,27 @@ pub(super) struct Served {
 }
 
 impl Filesystem {
-    /// Mounts the file system, and brings its size and directories into line with a record.
-    pub(super) fn serve(&self, record: &Record) -> Result<Served> {
+    /// Mounts the file system if need be. Fails if no pod could write to it.
+    pub(super) fn open(&self, record: &Record) -> Result<()> {
         if !self.is_mounted()? {
             self.mount(record)?;
         }
+
+        // After an error, newer kernels shut ext4 down or close it to writers, and keep the mount's
+        // flags. Every kernel refuses to open a file for writing, which itself writes nothing.
+        let probe =
+            File::options().append(true).create(true).open(self.mount_point.join(PROBE_FILE));
+        match probe.as_ref().map_err(Errno::from_io_error) {
+            Err(Some(Errno::ROFS | Errno::IO)) => Err(Error::Refused(
+                "the file system takes no writes after an error; see `dmesg` there".into(),
+            )),
+            // A full file system would be as full on the other node, and `serve` grows it.
+            _ => Ok(()),
+        }
+    }
+
+    /// Offers the open file system to pods, and brings its size and directories into line with a record.
+    pub(super) fn serve(&self, record: &Record) -> Result<Served> {
         self.point_link_at(&self.mount_point)?;
         let root = File::open(&self.mount_point).map_err(at("open", &self.mount_point))?;
 

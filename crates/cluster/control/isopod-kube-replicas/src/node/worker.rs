@@ -13,15 +13,26 @@ use isopod_kube_client::{Key, Resource};
 use isopod_replication::{Disk, Observation, Refusal, Role, Roles, State, Step, decide};
 use serde_json::Value;
 
+use super::disk::{BoundedCalls, HANG_PROBLEM, HangDetector};
 use super::drbd::{self, Drbd, Link};
-use super::filesystem::{Filesystem, Served};
+use super::filesystem::Filesystem;
 use super::image::Image;
+use super::maintenance::{Maintenance, Outcome};
 use super::{Host, users};
 use crate::group::{self, COUNTER_BITS, RUN_DIRECTORY, Record, Report};
 use crate::{Error, Group, Result, at};
 
 /// The pause between two passes.
 const TICK: Duration = Duration::from_millis(250);
+/// The same while a current copy has lost its peer, and so the application waits.
+const QUICK_TICK: Duration = Duration::from_millis(50);
+/// The time for which that lasts at most. Two copies that have rebooted may wait much longer.
+const QUICK_TIME: Duration = Duration::from_secs(10);
+/// The longest wait for a file on the copy's disk.
+const DISK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for which a copy that has failed as the primary is not offered the role again, unless
+/// the other node is lost or drained.
+const FAILURE_MEMORY: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const JOB_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -42,6 +53,13 @@ pub(super) struct Worker {
     seen: Option<Observation>,
     /// The last time at which the device was replicating, or not configured.
     replicating_at: Instant,
+    /// The time since which the store has answered, if that is after `replicating_at`.
+    answered_since: Option<Instant>,
+    files: BoundedCalls,
+    hang_detector: HangDetector,
+    is_disk_hanging: bool,
+    /// The last time at which the copy could not serve as the primary.
+    failing_at: Option<Instant>,
     disk_failed_at: Option<Instant>,
     /// Whether the device may lack its disk because of an unfinished start or stop.
     may_be_detached: bool,
@@ -51,13 +69,6 @@ pub(super) struct Worker {
     outcome: Outcome,
     /// The last failure that was logged.
     logged: Option<String>,
-}
-
-/// The result of a background job.
-#[derive(Default)]
-struct Outcome {
-    report: Report,
-    served: Option<Served>,
 }
 
 impl Worker {
@@ -78,6 +89,11 @@ impl Worker {
             filesystem,
             seen: None,
             replicating_at: Instant::now(),
+            answered_since: None,
+            files: BoundedCalls::new(DISK_TIMEOUT),
+            hang_detector: HangDetector::default(),
+            is_disk_hanging: false,
+            failing_at: None,
             disk_failed_at: None,
             may_be_detached: false,
             job: None,
@@ -105,7 +121,13 @@ impl Worker {
                 Ok(Step::Disconnect | Step::Claim(_)) => {}
                 Err(Error::Api(_) | Error::Timeout) => thread::sleep(TICK),
                 Ok(_) | Err(_) => {
-                    let pause = if failure.is_some() { RETRY_PAUSE } else { TICK };
+                    let is_urgent = self.awaits_claim(&group.record)
+                        && self.replicating_at.elapsed() < QUICK_TIME;
+                    let pause = match failure {
+                        Some(_) => RETRY_PAUSE,
+                        None if is_urgent => QUICK_TICK,
+                        None => TICK,
+                    };
                     if let Err(error) = self.report(failure) {
                         tracing::debug!("cannot report: {}", chain(&error));
                     }
@@ -134,9 +156,10 @@ impl Worker {
         // So without the API the link is left alone, and DRBD resumes by itself if the link returns.
         let mut group = cached.clone();
         let (mut seen, mut step) = self.plan(&group.record)?;
-        if step != Step::Wait {
-            let read = async { Ok(self.host.client.get(&Resource::SECRETS, &self.key).await?) };
-            group = self.request(read)?;
+        // The head start begins with the store's first answer, which shows that an election is over.
+        let needs_answer = self.awaits_claim(&group.record) && self.answered_since.is_none();
+        if step != Step::Wait || needs_answer {
+            group = self.read(needs_answer)?;
             (seen, step) = self.plan(&group.record)?;
         }
 
@@ -144,13 +167,38 @@ impl Worker {
         // not keep a frozen primary from going on or stopping.
         let epoch = group.record.roles.epoch;
         let is_new = seen.seat.is_some() && epoch > seen.highest_epoch;
-        let saved = if is_new { self.image.save_epoch(epoch) } else { Ok(()) };
+        let saved = if is_new { self.save_epoch(epoch) } else { Ok(()) };
 
-        if matches!(step, Step::Wait | Step::Connect { .. }) {
+        if matches!(step, Step::Wait | Step::Connect { .. } | Step::Reconnect(_)) {
             self.maintain(&group.record, &seen)?;
         }
         self.carry_out(&group, &seen, &step)?;
         saved.map(|()| step)
+    }
+
+    /// Returns whether the record counts on two copies, and this one has lost the other.
+    fn awaits_claim(&self, record: &Record) -> bool {
+        let device = self.seen.and_then(|seen| seen.device);
+        record.roles.state == State::Current && device.is_some_and(|it| !it.is_replicating())
+    }
+
+    /// Reads the record from the store. If the peer is lost, the server in use may be lost too.
+    fn read(&mut self, has_lost_peer: bool) -> Result<Group> {
+        let client = &self.host.client;
+        let read = self.request(async {
+            if has_lost_peer {
+                client.suspect_server().await;
+            }
+            Ok(client.get(&Resource::SECRETS, &self.key).await?)
+        });
+        self.answered_since =
+            read.is_ok().then(|| self.answered_since.unwrap_or_else(Instant::now));
+        read
+    }
+
+    fn save_epoch(&mut self, epoch: u64) -> Result<()> {
+        let image = self.image.clone();
+        self.files.run(move || image.save_epoch(epoch))
     }
 
     /// Observes this node's copy, and chooses the next step.
@@ -161,7 +209,11 @@ impl Worker {
             (true, None) => Step::Delete,
             (false, _) => match decide(self.name(), &record.roles, &seen) {
                 // The attempt would fail, and a primary that reports a failure gets no new standby.
-                Step::Connect { .. } if self.is_removed(&record.roles.standby.node) => Step::Wait,
+                Step::Connect { .. } | Step::Reconnect(_)
+                    if self.is_removed(&record.roles.standby.node) =>
+                {
+                    Step::Wait
+                }
                 step => step,
             },
         };
@@ -172,7 +224,11 @@ impl Worker {
         let device = self.drbd.observe()?;
         if device.is_none_or(|device| device.is_replicating()) {
             self.replicating_at = Instant::now();
+            self.answered_since = None;
         }
+        let activity = self.drbd.activity()?.filter(|_| device.is_some_and(|it| !it.is_frozen));
+        self.is_disk_hanging = self.hang_detector.sample(activity, Instant::now());
+
         let mounts = match roles.handover {
             Some(_) => users::mounts(&self.drbd.number())?,
             None => Vec::new(),
@@ -182,20 +238,19 @@ impl Worker {
         let link =
             self.drbd.link()?.filter(|link| self.desired_link(roles).is_ok_and(|it| it == *link));
 
-        // A device whose disk has failed must still be stopped, so the last values stand in for
+        // A device whose disk fails or hangs must still be stopped, so the last values stand in for
         // files that cannot be read.
         let last = if device.is_some() { self.seen } else { None };
-        let seat = self.image.seat().or_else(|error| last.map(|it| it.seat).ok_or(error))?;
-        let highest_epoch = self
-            .image
-            .highest_epoch()
-            .or_else(|error| last.map(|it| it.highest_epoch).ok_or(error))?;
+        let image = self.image.clone();
+        let read = self.files.run(move || Ok((image.seat()?, image.highest_epoch()?)));
+        let (seat, highest_epoch) =
+            read.or_else(|error| last.map(|it| (it.seat, it.highest_epoch)).ok_or(error))?;
         let seen = Observation {
             device,
             seat,
             link_epoch: link.map(|link| link.epoch),
             highest_epoch,
-            degraded_for: self.replicating_at.elapsed(),
+            degraded_for: self.answered_since.map_or(Duration::ZERO, |since| since.elapsed()),
             is_in_use: mounts.iter().any(|mount| mount.is_volume),
         };
         self.seen = Some(seen);
@@ -224,6 +279,11 @@ impl Worker {
             Step::Connect { discards } => {
                 self.drbd.connect(self.desired_link(&record.roles)?, &record.secret, *discards)
             }
+            Step::Reconnect(roles) => {
+                let link = self.desired_link(roles)?;
+                self.swap(group, Record { roles: roles.clone(), ..record.clone() })?;
+                self.drbd.connect(link, &record.secret, false)
+            }
             Step::Disconnect => self.drbd.disconnect(),
             Step::SkipInitialSync => self.drbd.setup("new-current-uuid", &["--clear-bitmap"]),
             Step::Demote => self.demote(),
@@ -244,7 +304,7 @@ impl Worker {
                 // them from reaching this node's epoch, which would end the refusal.
                 let last = seen.highest_epoch | ((1 << COUNTER_BITS) - 1);
                 if last != seen.highest_epoch {
-                    self.image.save_epoch(last)?;
+                    self.save_epoch(last)?;
                 }
                 Err(Error::Refused(format!(
                     "the record is older than the copy, as after a restore; {PROMOTE_ADVICE}"
@@ -353,7 +413,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Starts the periodic job: each member keeps its space reserved, and the primary serves.
+    /// Starts the periodic job, if it is due.
     fn maintain(&mut self, record: &Record, seen: &Observation) -> Result<()> {
         let (Some(device), Some(seat)) = (seen.device, seen.seat) else { return Ok(()) };
         if self.job.is_some() || Instant::now() < self.job_due {
@@ -403,7 +463,14 @@ impl Worker {
             served.apply_to(&mut record);
         }
         let mut report = self.outcome.report.clone();
-        report.problem = failure.or(report.problem);
+        let hang = self.is_disk_hanging.then(|| HANG_PROBLEM.to_owned());
+        report.problem = hang.or(failure).or(report.problem);
+        report.is_failing |= self.is_disk_hanging;
+        if group.primary() != self.name() {
+            report.is_failing |= self.failing_at.is_some_and(|it| it.elapsed() < FAILURE_MEMORY);
+        } else if report.is_failing {
+            self.failing_at = Some(Instant::now());
+        }
         report.is_complete = self.is_complete(&record);
         if record.is_deleted && !super::may_exist(&self.image.directory) {
             record.reports.remove(self.name());
@@ -446,59 +513,6 @@ impl Worker {
     }
 }
 
-/// The periodic background job. It may block for as long as the device is frozen.
-struct Maintenance {
-    record: Record,
-    image: Image,
-    filesystem: Filesystem,
-    seat: u64,
-    role: Role,
-    /// The size that is reserved on the disk, and known to DRBD.
-    reserved_bytes: u64,
-}
-
-impl Maintenance {
-    /// Attempts every task, and reports the most serious failure.
-    fn run(mut self) -> Outcome {
-        let declared = self.declare_write_through();
-        let served = (self.role == Role::Primary).then(|| self.filesystem.serve(&self.record));
-        let reserved = self.reserve();
-
-        let (served, error) = match served.transpose() {
-            Ok(served) => (served, reserved.and(declared).err()),
-            Err(error) => (None, Some(error)),
-        };
-        let problem = error.map(|error| chain(&error).to_string());
-        let report = Report { reserved_bytes: self.reserved_bytes, problem, ..Report::default() };
-        Outcome { report, served }
-    }
-
-    /// Linux 6.12 forgets the declaration whenever the peers connect, and making it waits for IO.
-    fn declare_write_through(&self) -> Result<()> {
-        if self.image.is_synchronous(self.seat)? {
-            self.filesystem.drbd.declare_write_through()?;
-        }
-        Ok(())
-    }
-
-    fn reserve(&mut self) -> Result<()> {
-        let desired_bytes = bytes_to_reserve(&self.record, self.role);
-        self.image.reserve(self.seat, desired_bytes)?;
-        if self.reserved_bytes < desired_bytes {
-            self.filesystem.drbd.refresh_backing_size()?;
-            self.reserved_bytes = desired_bytes;
-        }
-        Ok(())
-    }
-}
-
-/// Returns the room that a member needs. A primary without a current standby cannot grow, and if it
-/// reported a lack of room for that, it would get no new standby.
-fn bytes_to_reserve(record: &Record, role: Role) -> u64 {
-    let is_alone = role == Role::Primary && record.roles.state == State::Stale;
-    if is_alone { record.size_bytes } else { record.desired_bytes }
-}
-
 /// Fails if a copy counts as current, but cannot serve without the other.
 fn check_peer_wait(roles: &Roles, seen: &Observation) -> Result<()> {
     let is_unproven = seen.device.is_some_and(|device| device.disk < Disk::UpToDate);
@@ -508,19 +522,4 @@ fn check_peer_wait(roles: &Roles, seen: &Observation) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_primary_needs_room_to_grow_only_beside_a_current_standby() {
-        let mut record = Record::new("n", "", 7700, Roles::new("a", "b"), 100);
-        record.desired_bytes = 150;
-        for (state, bytes) in [(State::Stale, 100), (State::Current, 150)] {
-            record.roles.state = state;
-            assert_eq!(bytes_to_reserve(&record, Role::Primary), bytes);
-        }
-    }
 }

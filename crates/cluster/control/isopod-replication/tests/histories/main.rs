@@ -8,8 +8,8 @@ mod kernel;
 use std::time::Duration;
 
 use isopod_replication::{
-    Connection, Disk, Health, Observation, REPLACE_AFTER, Refusal, Role, Roles, State, Step,
-    Survey, decide, supervise,
+    Connection, Device, Disk, Handover, Health, Observation, REPLACE_AFTER, Refusal, Role, Roles,
+    State, Step, Survey, decide, supervise,
 };
 
 use crate::kernel::{Image, Kernels, Link};
@@ -18,6 +18,19 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const HISTORIES: u64 = 10_000;
 const EVENTS: usize = 600;
 const RECOVERY_ROUNDS: u32 = 200;
+
+/// Three sound nodes, of which the standby has had all its time.
+const OVERDUE: Survey<'static> = Survey {
+    primary: Health::Open,
+    is_primary_sound: true,
+    is_primary_failing: false,
+    standby: Health::Open,
+    is_standby_failing: false,
+    spare: Some("c"),
+    is_spare_fit: true,
+    are_pods_settled: true,
+    degraded_for: REPLACE_AFTER,
+};
 
 type Verdict = Result<(), &'static str>;
 
@@ -55,6 +68,8 @@ struct World {
     is_paused: [bool; 3],
     has_api: [bool; 3],
     takeovers: u64,
+    /// The current standbys that a primary has replaced.
+    dismissals: u64,
 }
 
 fn index(name: &str) -> usize {
@@ -73,6 +88,7 @@ impl World {
             is_paused: [false; 3],
             has_api: [true; 3],
             takeovers: 0,
+            dismissals: 0,
         }
     }
 
@@ -84,14 +100,25 @@ impl World {
     }
 
     fn any_duration(&mut self) -> Duration {
-        if self.below(4) == 0 { REPLACE_AFTER } else { Duration::ZERO }
+        match self.below(8) {
+            0..=1 => REPLACE_AFTER,
+            // This is between the two head starts.
+            2 => Duration::from_secs(2),
+            _ => Duration::ZERO,
+        }
     }
 
     fn swap(&mut self, Versioned { revision, roles }: Versioned) -> bool {
         if self.store == Store::CompareAndSwap && revision != self.record.revision {
             return false;
         }
+        // The API keeps the revision of an object that a write does not change.
+        if roles == self.record.roles {
+            return true;
+        }
         self.takeovers += u64::from(roles.primary != self.record.roles.primary);
+        let successor = self.record.roles.successor.as_ref();
+        self.dismissals += u64::from(successor == Some(&roles.standby.node));
         self.record = Versioned { revision: self.record.revision + 1, roles };
         true
     }
@@ -104,7 +131,10 @@ impl World {
             Phase::Read(Versioned { revision, roles }) => {
                 let step = decide(NAMES[node], &roles, &self.observe(node, degraded_for));
                 match &step {
-                    Step::Start(next) | Step::Claim(next) | Step::Record(next) => {
+                    Step::Start(next)
+                    | Step::Claim(next)
+                    | Step::Record(next)
+                    | Step::Reconnect(next) => {
                         Phase::Swapping(Versioned { revision, roles: next.clone() }, step)
                     }
                     Step::Wait => Phase::Idle,
@@ -153,7 +183,8 @@ impl World {
                 }
                 kernels.start(node);
             }
-            Step::Connect { discards } => {
+            Step::Connect { .. } | Step::Reconnect(_) => {
+                let discards = *step == Step::Connect { discards: true };
                 let [primary, standby] = roles.members().map(|member| index(&member.node));
                 let peer = if node == primary { standby } else { primary };
                 machine.link = Some(Link { peer, epoch: roles.epoch, discards });
@@ -172,14 +203,23 @@ impl World {
         }
     }
 
-    fn supervise(&self, health: [Health; 3], degraded_for: Duration) -> Option<Versioned> {
+    /// `failing` is a node that reports a copy which cannot serve.
+    fn supervise(
+        &self,
+        health: [Health; 3],
+        failing: Option<usize>,
+        degraded_for: Duration,
+    ) -> Option<Versioned> {
         let old = &self.record.roles;
         let [primary, standby] = old.members().map(|member| index(&member.node));
         let spare = (0..3).find(|node| ![primary, standby].contains(node)).expect("a third node");
         let survey = Survey {
             primary: health[primary],
             is_primary_sound: self.kernels.machines[primary].image.is_consistent,
+            is_primary_failing: failing == Some(primary),
             standby: health[standby],
+            is_standby_failing: failing == Some(standby),
+            is_spare_fit: true,
             spare: (health[spare] == Health::Open).then_some(NAMES[spare]),
             are_pods_settled: false,
             degraded_for,
@@ -213,7 +253,7 @@ impl World {
     }
 
     fn fault(&mut self, node: usize) {
-        match self.below(12) {
+        match self.below(14) {
             0..=2 => self.kernels.cut(node),
             3 => self.reboot(node),
             4 => (0..3).for_each(|node| self.reboot(node)),
@@ -231,11 +271,19 @@ impl World {
                     self.kernels.set_disk(node, Disk::Diskless);
                 }
             }
+            10 => {
+                self.delayed.extend(self.supervise([Health::Open; 3], Some(node), Duration::ZERO))
+            }
+            11 => {
+                let mut health = [Health::Open; 3];
+                health[index(&self.record.roles.standby.node)] = Health::Cordoned;
+                self.delayed.extend(self.supervise(health, None, REPLACE_AFTER));
+            }
             _ => {
                 let mut health = [Health::Open; 3];
                 health[node] = [Health::Cordoned, Health::Down, Health::Removed][self.below(3)];
                 let degraded_for = self.any_duration();
-                self.delayed.extend(self.supervise(health, degraded_for));
+                self.delayed.extend(self.supervise(health, None, degraded_for));
             }
         }
     }
@@ -302,7 +350,7 @@ impl World {
             self.kernels.finish_resync();
             // Only now and then is a member overdue, so that its replacement has time to catch up.
             let degraded_for = if round % 50 == 20 { REPLACE_AFTER } else { Duration::ZERO };
-            if let Some(write) = self.supervise(health, degraded_for) {
+            if let Some(write) = self.supervise(health, None, degraded_for) {
                 self.swap(write);
             }
 
@@ -335,16 +383,19 @@ impl World {
 #[test]
 fn histories_keep_the_promises() {
     let mut takeovers = 0;
+    let mut dismissals = 0;
     let mut writes = 0;
     for seed in 0..HISTORIES {
         let mut world = World::new(seed, Store::CompareAndSwap);
         let verdict = world.run();
         assert_eq!(verdict, Ok(()), "seed {seed}: {:?} {:?}", world.record.roles, world.kernels);
         takeovers += world.takeovers;
+        dismissals += world.dismissals;
         writes += u64::from(world.kernels.acknowledged.count_ones());
     }
     // Histories in which nothing happens would pass too.
     assert!(takeovers > HISTORIES / 2 && writes > 10 * HISTORIES, "{takeovers} {writes}");
+    assert!(dismissals > HISTORIES / 50, "{dismissals}");
 }
 
 #[test]
@@ -368,14 +419,7 @@ fn a_restored_record_neither_promotes_nor_deletes_a_copy() {
 fn a_stale_standby_stays_while_the_primary_has_no_sound_copy() {
     let roles = Roles::new("a", "b").claimed_by("a");
     for (is_primary_sound, expected) in [(true, "c"), (false, "b")] {
-        let survey = Survey {
-            primary: Health::Open,
-            is_primary_sound,
-            standby: Health::Open,
-            spare: Some("c"),
-            are_pods_settled: true,
-            degraded_for: REPLACE_AFTER,
-        };
+        let survey = Survey { is_primary_sound, ..OVERDUE };
         assert_eq!(supervise(&roles, &survey).standby.node, expected);
     }
 }
@@ -384,4 +428,85 @@ fn a_stale_standby_stays_while_the_primary_has_no_sound_copy() {
 fn a_missing_only_copy_is_not_replaced_by_a_blank_one() {
     let roles = Roles::new("a", "b").claimed_by("b");
     assert_eq!(decide("b", &roles, &Observation::default()), Step::Refuse(Refusal::NoData));
+}
+
+fn current() -> Roles {
+    Roles { state: State::Current, ..Roles::new("a", "b") }
+}
+
+/// Returns a member's view of its sound copy, which has just dropped its link.
+fn disconnected(role: Role, degraded_for: Duration) -> Observation {
+    let connection = Connection::StandAlone;
+    let is_frozen = role == Role::Primary;
+    let device = Device { role, disk: Disk::UpToDate, connection, is_frozen };
+    Observation { device: Some(device), seat: Some(0), degraded_for, ..Observation::default() }
+}
+
+#[test]
+fn a_copy_that_cannot_serve_is_left_for_one_that_can() {
+    let failing = Survey { is_primary_failing: true, ..OVERDUE };
+    let drained = Survey { primary: Health::Cordoned, are_pods_settled: false, ..failing };
+    let lost = Survey { primary: Health::Down, ..failing };
+    for (survey, expected) in [
+        (OVERDUE, None),
+        (failing, Some(Handover::Forced)),
+        (drained, Some(Handover::Forced)),
+        (Survey { is_standby_failing: true, ..failing }, None),
+        (Survey { is_standby_failing: true, ..lost }, Some(Handover::Forced)),
+        (Survey { standby: Health::Down, ..failing }, None),
+    ] {
+        assert_eq!(supervise(&current(), &survey).handover, expected, "{survey:?}");
+    }
+}
+
+#[test]
+fn an_unfit_standby_gives_way_only_late_and_to_a_fit_node() {
+    let unfit = Survey { standby: Health::Cordoned, ..OVERDUE };
+    for (survey, expected) in [
+        (unfit, Some("c")),
+        (OVERDUE, None),
+        (Survey { degraded_for: REPLACE_AFTER / 2, ..unfit }, None),
+        (Survey { is_spare_fit: false, ..unfit }, None),
+        (Survey { is_primary_sound: false, ..unfit }, None),
+    ] {
+        let roles = supervise(&current(), &survey);
+        assert_eq!(roles.successor.as_deref(), expected, "{survey:?}");
+        assert_eq!(roles.standby.node, "b");
+    }
+
+    // Only the primary's claim makes the change.
+    let roles = supervise(&current(), &unfit);
+    for (node, role, standby) in [("a", Role::Primary, "c"), ("b", Role::Secondary, "a")] {
+        let Step::Claim(next) = decide(node, &roles, &disconnected(role, REPLACE_AFTER)) else {
+            panic!("{node} does not claim");
+        };
+        assert_eq!((next.standby.node.as_str(), next.successor), (standby, None));
+    }
+}
+
+#[test]
+fn a_claim_that_has_timed_out_cannot_arrive_after_a_reconnection() {
+    // The standby has given up on its claim, and the resync could make its copy incomplete.
+    let step = decide("b", &current(), &disconnected(Role::Secondary, Duration::ZERO));
+    assert_eq!(step, Step::Reconnect(Roles { reconnections: 1, ..current() }));
+}
+
+#[test]
+fn the_side_that_should_win_claims_first() {
+    for (handover, waited_ms, expected) in [
+        (None, 0, "a"),
+        (None, 900, "a"),
+        (None, 1000, "ab"),
+        (Some(Handover::Forced), 0, "b"),
+        (Some(Handover::Forced), 7000, "b"),
+        (Some(Handover::Forced), 8000, "ab"),
+    ] {
+        let roles = Roles { handover, ..current() };
+        let claims = |(node, role): (&'static str, Role)| {
+            let seen = disconnected(role, Duration::from_millis(waited_ms));
+            matches!(decide(node, &roles, &seen), Step::Claim(_)).then_some(node)
+        };
+        let claimants = [("a", Role::Primary), ("b", Role::Secondary)].map(claims);
+        assert_eq!(String::from_iter(claimants.into_iter().flatten()), expected, "{waited_ms}");
+    }
 }
