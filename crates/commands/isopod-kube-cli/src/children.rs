@@ -54,13 +54,8 @@ impl Parent<'_> {
         self.pki.write_signer()?;
         let mut arguments = self.access("control", "system:kube-controller-manager", MASTERS)?;
         arguments.extend(given(self.flags, &[control::FLAGS, control::CLUSTER_CIDR]));
-        // The pid file keeps this identity from running twice.
-        let place = isopod_base::Digest::sha256(self.data.as_os_str().as_encoded_bytes());
         arguments.extend([
-            flag(
-                "identity",
-                format!("{}_{}", component::node_name(self.flags)?, &place.hex()[..12]),
-            ),
+            flag("identity", control_identity(self.flags, self.data)?),
             flag("cluster-signing-cert-file", self.pki.path(SIGNER).with_extension("crt")),
             flag("cluster-signing-key-file", self.pki.path(SIGNER).with_extension("key")),
         ]);
@@ -189,6 +184,13 @@ impl NodeProcesses<'_> {
         }
         Ok(arguments)
     }
+}
+
+/// Returns the name of a server's controllers and scheduler in leader election. Their pid file keeps
+/// it from running twice.
+pub(crate) fn control_identity(flags: &Parsed, data: &Path) -> Result<String> {
+    let place = isopod_base::Digest::sha256(data.as_os_str().as_encoded_bytes());
+    Ok(format!("{}_{}", component::node_name(flags)?, &place.hex()[..12]))
 }
 
 /// Returns whether this machine runs pods.

@@ -2,7 +2,21 @@
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
+use isopod_cgroups::ServiceManager;
+
 const DISCARD_PORT: u16 = 9;
+/// The file that isopod-init creates before it stops the units for a reboot or a power-off.
+const SHUTDOWN_FLAG: &str = "/run/isopod/shutting-down";
+
+/// Returns whether isopod-init or systemd is stopping the whole machine.
+pub(crate) async fn is_shutting_down() -> bool {
+    if std::path::Path::new(SHUTDOWN_FLAG).exists() {
+        return true;
+    }
+    // The connection fails on a machine without systemd.
+    let is_stopping = || ServiceManager::connect(false)?.is_stopping();
+    matches!(tokio::task::spawn_blocking(is_stopping).await, Ok(Ok(true)))
+}
 
 pub(crate) fn is_host_name(name: &str) -> bool {
     name.split('.').all(|label| {

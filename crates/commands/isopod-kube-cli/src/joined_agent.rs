@@ -143,7 +143,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     })?;
     let supervisor = Supervisor::start(children)?;
     tracing::info!(node = node.name, server = node.url, "joined the cluster");
-    let outcome = work.await;
+    let outcome = machine.leave_after(work).await;
     supervisor.stop().await;
     outcome
 }

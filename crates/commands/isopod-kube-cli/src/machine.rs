@@ -11,7 +11,8 @@ use anyhow::{Error, Result};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Informer, Key, Patch, Query, Resource};
 use isopod_kube_join::Role;
-use isopod_kube_operations::upgrade;
+use isopod_kube_operations::{failover, upgrade};
+use isopod_kube_replicas::shutdown;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -41,6 +42,24 @@ impl Machine<'_> {
         Box::pin(self.run_loops()).await
     }
 
+    /// Awaits the supervisor's `end`. If the whole machine shuts down, hands its duties over then.
+    pub(crate) async fn leave_after(&self, end: impl Future<Output = Result<()>>) -> Result<()> {
+        Box::pin(end).await?;
+        if !host::is_shutting_down().await {
+            return Ok(());
+        }
+
+        let name = component::machine_name(self.flags)?;
+        // The controllers move the volumes, so they leave last.
+        if crate::children::has_node(self.flags) {
+            Box::pin(failover::hand_over_volumes(self.client, &name)).await;
+        }
+        if self.store.is_some_and(|store| store.members().len() > 1) {
+            Box::pin(failover::release_leases(self.client, &name)).await;
+        }
+        Ok(())
+    }
+
     async fn run_loops(&self) -> Error {
         let kubeconfig = self.data.join("server").join(crate::credentials::OWN_KUBECONFIG);
         tokio::select! {
@@ -52,6 +71,7 @@ impl Machine<'_> {
             Err(error) = self.run_releases(&kubeconfig), if self.role == Role::Server => error,
             Err(error) = self.run_migrations(), if self.role == Role::Server => error,
             Err(error) = self.run_upkeep(), if self.role == Role::Server => error,
+            Err(error) = self.detect_losses() => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
@@ -78,6 +98,27 @@ impl Machine<'_> {
         match isopod_app_cluster::run_upkeep(self.client, &name).await {}
     }
 
+    /// Returns at once on a machine that is no member of the embedded store.
+    async fn detect_losses(&self) -> Result<()> {
+        let Some(store) = self.store else { return Ok(()) };
+        // A server without a valid node name runs no controllers.
+        let Ok(identity) = crate::children::control_identity(self.flags, self.data) else {
+            return Ok(());
+        };
+        let leases = [
+            (failover::CONTROLLERS_LEASE, "disable-controller-manager"),
+            (failover::SCHEDULER_LEASE, "disable-scheduler"),
+        ];
+        let leases = leases.into_iter().filter(|(_, flag)| !self.flags.on(flag));
+        let options = failover::DetectorOptions {
+            name: component::machine_name(self.flags)?,
+            store,
+            identity,
+            leases: leases.map(|(lease, _)| lease).collect(),
+        };
+        match Box::pin(failover::detect_losses(self.client, &options)).await {}
+    }
+
     async fn run_moves(&self) -> std::convert::Infallible {
         // `describe_node` reports an invalid name.
         let Ok(node) = component::node_name(self.flags) else {
@@ -98,11 +139,12 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Keeps the machine's version and role on its Node.
+    /// Keeps the machine's version and role on its Node, and removes the mark of its last shutdown.
     async fn describe_node(&self) -> Result<()> {
         let key = Key::new("", &component::node_name(self.flags)?);
         let mut metadata = json!({"labels": {}, "annotations": {
-            "isopod.io/version": isopod_base::version::current(), "isopod.io/role": self.role}});
+            "isopod.io/version": isopod_base::version::current(), "isopod.io/role": self.role,
+            shutdown::ANNOTATION: null}});
         if self.role == Role::Server {
             metadata["labels"]["node-role.kubernetes.io/control-plane"] = "true".into();
         }

@@ -217,7 +217,7 @@ async fn start(flags: &Parsed) -> Result<()> {
 
     let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;
     let supervisor = Supervisor::start(children)?;
-    let served = process::serve(Arc::clone(&server), listener, tls, end).await;
+    let served = process::serve(Arc::clone(&server), listener, tls, machine.leave_after(end)).await;
     if let Some(member) = &member {
         member.stop().await;
     }

@@ -1,7 +1,8 @@
-//! Operating a cluster: status, snapshots, recovery, key rotations, upgrades and simulated nodes.
+//! Operating a cluster: status, failover, snapshots, recovery, key rotations, upgrades and simulated nodes.
 //!
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
+pub mod failover;
 pub mod objects;
 pub mod relocation;
 pub mod rotation;

@@ -15,8 +15,8 @@ use serde_json::Value;
 use crate::routes::{MEMBERS, PREFIX, SERVER_NAME};
 use crate::simulate::SIMULATED;
 
-const SERVER_LABEL: &str = "isopod.io/server";
-const URL_ANNOTATION: &str = "isopod.io/url";
+pub(crate) const SERVER_LABEL: &str = "isopod.io/server";
+pub(crate) const URL_ANNOTATION: &str = "isopod.io/url";
 const VERSION_ANNOTATION: &str = "isopod.io/version";
 const ROLE_ANNOTATION: &str = "isopod.io/role";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,6 +37,12 @@ pub enum Role {
     Witness,
     /// A server on an external datastore.
     Server,
+}
+
+impl Role {
+    fn votes(self) -> bool {
+        matches!(self, Self::Leader | Self::Follower | Self::Witness)
+    }
 }
 
 /// A server or witness.
@@ -102,8 +108,23 @@ impl Members {
 
     /// Returns the number of members that vote.
     pub fn voters(&self) -> usize {
-        let votes = |role| matches!(role, Role::Leader | Role::Follower | Role::Witness);
-        self.servers.iter().filter(|server| votes(server.role)).count()
+        self.servers.iter().filter(|server| server.role.votes()).count()
+    }
+
+    /// Returns why the API would not outlive the loss of one of these machines, and the remedy.
+    /// Without the API no copy of a replicated volume may go on alone.
+    pub fn fatal_loss<'a>(&self, machines: impl IntoIterator<Item = &'a str>) -> Option<String> {
+        let find = |name: &str| self.servers.iter().find(|server| server.name == name);
+        machines.into_iter().filter_map(find).find_map(|Server { name, role, .. }| match role {
+            Role::Server if self.servers.len() < 2 => {
+                Some(format!("{name} is the only server; add another with `isopod cluster add`"))
+            }
+            _ if role.votes() && self.voters() < 3 => Some(format!(
+                "the store would lose its quorum with {name}; it needs three servers, or two and a \
+                 witness: see `isopod cluster add --help`"
+            )),
+            _ => None,
+        })
     }
 }
 
@@ -271,6 +292,32 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_copy_may_share_a_machine_only_with_a_dispensable_server() {
+        use Role::{Follower, Leader, Learner, Witness};
+
+        for (roles, machines, is_fatal) in [
+            (&[Leader][..], ["0", "agent"], true),
+            (&[Leader], ["agent", "other"], false),
+            (&[Leader, Follower], ["agent", "1"], true),
+            (&[Leader, Follower, Learner], ["0", "1"], true),
+            (&[Leader, Follower, Witness], ["0", "1"], false),
+            (&[Role::Server], ["0", "agent"], true),
+            (&[Role::Server, Role::Server], ["0", "1"], false),
+        ] {
+            let server = |(index, role): (usize, &Role)| Server {
+                name: index.to_string(),
+                role: *role,
+                address: String::new(),
+                version: String::new(),
+                healthy: true,
+            };
+            let servers = roles.iter().enumerate().map(server).collect();
+            let loss = Members { servers, has_quorum: true }.fatal_loss(machines);
+            assert_eq!(loss.is_some(), is_fatal, "{roles:?} {machines:?}");
+        }
+    }
 
     #[test]
     fn a_silent_node_is_not_ready() {

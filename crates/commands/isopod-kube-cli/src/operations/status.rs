@@ -56,7 +56,7 @@ async fn status(flags: &Parsed) -> Result<()> {
     let unready = nodes.iter().filter(|node| !node.ready);
     problems.extend(unready.map(|node| format!("node {} is not Ready", node.name)));
     if members.has_quorum {
-        problems.extend(super::volumes::problems(&client).await?);
+        problems.extend(super::volumes::problems(&client, &members).await?);
     }
     let advice = advice(&members, &nodes);
     if is_json {

@@ -10,6 +10,7 @@ use isopod_command::output::{align, print_json, sanitize, stderr, stdout};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
+use isopod_kube_operations::status::Members;
 use isopod_kube_overlay::diagnosis::Problem;
 use isopod_kube_overlay::probe::{Path, Port};
 use isopod_kube_replicas::{Error, Group, PORTS, is_replicated, lack};
@@ -49,7 +50,8 @@ pub(super) static PROMOTE: Action = Action {
 
 async fn list(flags: &Parsed) -> Result<()> {
     let is_json = wants_json(flags)?;
-    let groups = examine(&connect(flags)?).await?;
+    let client = connect(flags)?;
+    let groups = examine(&client, None).await?;
     if is_json {
         let describe = |(group, problems): &(Group, Vec<String>)| {
             json!({"name": group.title(), "copies": group.copies(), "primary": group.primary(),
@@ -94,19 +96,27 @@ async fn promote(flags: &Parsed) -> Result<()> {
     say(&format!("Recorded. `isopod cluster volumes list` says if {node} cannot use its copy."))
 }
 
-/// Returns each group with its problems.
-async fn examine(client: &Client) -> Result<Vec<(Group, Vec<String>)>, Error> {
+/// Returns each group with its problems. With the store's `members`, those include its quorum.
+async fn examine(
+    client: &Client,
+    members: Option<&Members>,
+) -> Result<Vec<(Group, Vec<String>)>, Error> {
     let mut examined = Vec::new();
     for group in Group::list(client).await? {
-        let problems = group.examine(client).await?;
+        let mut problems = group.examine(client).await?;
+        if let Some(loss) = members.and_then(|it| it.fatal_loss([group.primary(), group.standby()]))
+        {
+            problems
+                .push(format!("the volumes of {} would not outlive a loss: {loss}", group.title()));
+        }
         examined.push((group, problems));
     }
     Ok(examined)
 }
 
 /// Returns the problems of all groups.
-pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
-    match examine(client).await {
+pub(super) async fn problems(client: &Client, members: &Members) -> Result<Vec<String>> {
+    match examine(client, Some(members)).await {
         Ok(groups) => Ok(groups.into_iter().flat_map(|(_, problems)| problems).collect()),
         Err(Error::Api(error)) if error.code() == 403 => {
             // A user who sees no replicated claim has no reason to hear about the refusal.

@@ -23,7 +23,7 @@ use crate::status::{Members, Node};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause while the server that the command talks to reboots. Each attempt may be an SSH login.
 const REBOOT_PAUSE: Duration = Duration::from_secs(10);
-/// The wait for replicated volumes to leave a drained node. A cordoned standby never takes them.
+/// The wait for replicated volumes to leave a drained node, after which a rollback goes on.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The phases of an installation, each of which may take the whole timeout: the download, the trial,
 /// and the restart of the node and its engine.
@@ -213,7 +213,8 @@ impl<'a> Driver<'a> {
     async fn drain(&self, name: &str, action: &Action, timeout: Duration) -> Result<(), Stop> {
         let client = self.client;
         // Only an update has these preconditions, because they must not hold up a rollback.
-        if matches!(action, Action::UpdateOs(_)) {
+        let is_update = matches!(action, Action::UpdateOs(_));
+        if is_update {
             let mut images = ImageCheck::new(client, timeout);
             if let Some(obstacle) = drain::obstacle(client, name, &mut images).await? {
                 return Err(Stop::Failed(obstacle));
@@ -229,9 +230,11 @@ impl<'a> Driver<'a> {
         }
         wait_for(timeout, async || drain::evict_next(client, name, &self.stop_order).await).await?;
 
-        // A reboot before the handover loses no data, but the standby then takes over only once it
-        // has noticed that the node is down.
         let pending = async || replicas::pending_handover(client, name).await;
+        if is_update {
+            return wait_for(timeout, pending).await;
+        }
+        // A reboot before the handover loses no data, and the system that it leaves may be the cause.
         match wait_for(timeout.min(HANDOVER_TIMEOUT), pending).await {
             Err(Stop::Failed(volumes)) => (self.say)(&format!("{name}: {volumes}; going on")),
             waited => waited?,
