@@ -228,6 +228,12 @@ fn locate(reader: &Reader<'_>, name: &str) -> Result<PathBuf> {
         return Ok(host_path(&links::follow(&links, Path::new(name))));
     }
 
+    if let Some(wanted) = name.strip_prefix("image/").map(str::to_owned) {
+        let image = manifest?.images.into_iter().find(|image| image.is_called(&wanted));
+        let missing = || format!("the backup has no {name}; name an image with its tag");
+        return Ok(image.with_context(missing)?.saved_path());
+    }
+
     let inside =
         |data: &Data| Some(data.saved_path().join(Path::new(name).strip_prefix(data.name()).ok()?));
     manifest?.data.iter().find_map(inside).with_context(|| {

@@ -108,7 +108,7 @@ static EXTRACT: Action = Action {
     names: &["extract"],
     usage: "[OPTIONS] PATH DESTINATION|-",
     summary: "Restore one file or directory to a place of your choice",
-    details: "PATH is as for `files`. An existing directory as DESTINATION gets it inside, and - prints a file. No directory is replaced, and no container is stopped.",
+    details: "PATH is as for `files`, or image/NAME:TAG for an archive that `load` takes. An existing directory as DESTINATION gets it inside, and - prints a file. No directory is replaced, and no container is stopped.",
     examples: &[("extract volume/shop_uploads/logo.png .", "Get one file back")],
     flags: &[
         REPOSITORY_FLAGS,

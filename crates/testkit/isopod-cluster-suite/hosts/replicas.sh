@@ -64,7 +64,7 @@ start_with_host_os() {
     vm_create 1 trixie server 'disable: [traefik, servicelb, metrics-server]' || return
     vm_create 2 host-os agent || return
     vm_on 1 && vm_on 2 && eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' >$KUBECONFIG" &&
-        sed -i s/127.0.0.1/192.0.2.101/ "$KUBECONFIG" && await_nodes 1 2 &&
+        sed -i s/127.0.0.1/192.0.2.101/ "$KUBECONFIG" && await_nodes 1 2 && add_voters 192.0.2.101 b c &&
         vm 2 'mkdir -p /tmp/bb/bin; cp /usr/bin/busybox /tmp/bb/bin; chroot /tmp/bb /bin/busybox --install -s /bin
             tar -C /tmp/bb -c . | isopod import --change "ENV PATH=/bin" - bb'
 }
@@ -78,11 +78,15 @@ up_on_v1() {
 # start_machines SYSTEM SYSTEM SYSTEM: starts three machines. Each consists of a VM and a simulated
 # host with a member of the store, which fail together: v1 and the server a, v2 and the server b, v3 and the witness c.
 start_machines() {
-    hosts create a b c && hosts service a isopod server --disable-agent --token secret && hosts kubeconfig a &&
-        hosts service b isopod server --disable-agent --token secret --server https://192.0.2.1:6443 &&
+    hosts create a && hosts service a isopod server --disable-agent --token secret && hosts kubeconfig a &&
+        add_voters 192.0.2.1 b c && start_agents "$@"
+}
+
+# add_voters ADDRESS SERVER WITNESS: gives a sole server a quorum that outlives it, on two new hosts without nodes.
+add_voters() {
+    hosts create "$2" "$3" && hosts service "$2" isopod server --disable-agent --token secret --server "https://$1:6443" &&
         eventually has_members 2 &&
-        hosts service c isopod server --witness --token secret --server https://192.0.2.1:6443 &&
-        eventually has_members 3 && start_agents "$@"
+        hosts service "$3" isopod server --witness --token secret --server "https://$1:6443" && eventually has_members 3
 }
 
 has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }

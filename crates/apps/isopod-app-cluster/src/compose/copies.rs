@@ -11,7 +11,8 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_kube_client::{Client, Key, Query};
 use isopod_kube_compose::{Application, COPIES};
 use isopod_kube_operations::objects;
-use isopod_kube_replicas::{CLASS, PROVISIONER, check_nodes};
+use isopod_kube_operations::status::Members;
+use isopod_kube_replicas::{CLASS, PROVISIONER, check_nodes, lack};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use isopod_kube_types::storage::StorageClass;
@@ -71,9 +72,28 @@ async fn check_cluster(client: &Client) -> Result<()> {
          without `--disable local-storage`"
     );
 
-    match objects::list::<Node>(client, &Query::default()).await {
+    let nodes = match objects::list::<Node>(client, &Query::default()).await {
         // The controller checks too, and leaves the claim pending with the same message.
-        Err(error) if error.code() == 403 => Ok(()),
-        nodes => Ok(check_nodes(&nodes.context("cannot list the nodes")?)?),
+        Err(error) if error.code() == 403 => return Ok(()),
+        nodes => nodes.context("cannot list the nodes")?,
+    };
+    check_nodes(&nodes)?;
+    check_quorum(client, &nodes).await
+}
+
+/// Fails if the API would end with a node that may get a copy. The loss of even the standby would
+/// then stop all writes, which is worse than one copy.
+async fn check_quorum(client: &Client, nodes: &[Node]) -> Result<()> {
+    let members = match Members::fetch(client).await {
+        Err(error) if error.code() == 403 => {
+            warn(format!("cannot check that the store outlives the loss of a machine: {error}"));
+            return Ok(());
+        }
+        members => members.context("cannot list the servers")?,
+    };
+    let holders = nodes.iter().filter(|node| lack(node).is_none());
+    match members.fatal_loss(holders.map(Meta::name)) {
+        Some(loss) => bail!("two copies would not outlive a loss: {loss}"),
+        None => Ok(()),
     }
 }

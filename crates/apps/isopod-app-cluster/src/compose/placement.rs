@@ -1,4 +1,4 @@
-//! Keeps a project's volumes on one node, and its built images on two.
+//! Keeps a project's volumes on one node, and its own images on two.
 //!
 //! A local volume ties its pods to its node. Left to the scheduler, which spreads pods, each node
 //! gets one and so becomes a single point of failure, and a pod that mounts two may fit nowhere.
@@ -11,17 +11,23 @@ use anyhow::{Context, Result, bail};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 use isopod_kube_operations::objects;
+use isopod_kube_operations::relocation::is_up;
 use isopod_kube_operations::relocation::probe::{Outcome, Probe};
-use isopod_kube_types::core::{Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, TaintEffect};
+use isopod_kube_operations::simulate::SIMULATED;
+use isopod_kube_types::core::{
+    Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, PullPolicy, TaintEffect,
+};
 use isopod_kube_types::storage::StorageClass;
 use isopod_kube_types::{ConditionType, Json, Kind, Meta};
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_kube_workload::extension::SINGLETON;
+use isopod_registry::Reference;
 
 use super::super::lifecycle::{Controller, claim_name, view};
 use super::release::Change;
 use super::{rollout, warn};
 use crate::console::stdout;
+use crate::image_name::has_digest;
 
 /// The annotation by which the scheduler tells a provisioner where to create a claim's volume.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -31,6 +37,7 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const ROLE: &str = "isopod.io/role";
 /// The annotation of a node whose release knows of singletons.
 const STOPS_SINGLETONS: &str = "isopod.io/stops-singletons";
+const NODE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) const IMAGE_COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Services that are connected by their claims, and so must run on one node.
@@ -213,36 +220,98 @@ pub(crate) async fn report(client: &Client, query: &Query) -> Result<()> {
     Ok(())
 }
 
-/// Has a second node fetch each built image, so that a service can outlive the first.
+/// Has a second node fetch each image that no registry is known to have, so that a service can
+/// outlive the first. Those are the built ones, and those that were loaded or tagged on a node.
 pub(super) async fn copy_images(client: &Client, query: &Query, change: &Change) {
-    let Some(source) = change.image_node.as_deref() else { return };
-    if change.built_images.is_empty() {
+    let Some(builder) = change.image_node.as_deref() else { return };
+    let images = unpinned_images(&change.application);
+    if images.is_empty() {
         return;
     }
 
     let nodes = match nodes(client).await {
+        Ok(nodes) if nodes.len() < 2 => return,
         Ok(nodes) => nodes,
-        Err(error) => {
-            return warn(format!("only node {source} may have the built images: {error:#}"));
-        }
+        Err(error) => return warn(format!("only one node may have the images: {error:#}")),
     };
-    let is_other = |node: &&Node| is_usable(node) && node.label(HOSTNAME_LABEL) != Some(source);
-    let others = Vec::from_iter(nodes.iter().filter(is_other));
-    let Some(node) = others.first() else { return };
     // The pods only save fetches, so without them every image is fetched.
     let pods: Vec<Pod> = objects::list(client, query).await.unwrap_or_default();
 
-    for image in &change.built_images {
-        let runs_elsewhere = |pod: &Pod| {
-            pod.spec.containers.iter().any(|container| container.image == *image)
-                && others.iter().any(|node| pod.spec.node_name == node.name())
-        };
-        if !pods.iter().any(runs_elsewhere)
-            && let Err(error) = fetch(client, query, image, node.name()).await
+    for image in &images {
+        let builder = change.built_images.contains(image).then_some(builder);
+        if let Some(node) = second_holder(image, builder, &nodes, &pods)
+            && let Err(error) = fetch_while_up(client, query, image, node).await
         {
-            warn(format!("only node {source} has the image {image}: {error:#}"));
+            warn(format!("only one node has the image {image}: {}: {error:#}", node.name()));
         }
     }
+}
+
+/// Returns the images that the services name without a digest, and that a node may fetch.
+fn unpinned_images(application: &Application) -> BTreeSet<String> {
+    let mut images = BTreeSet::new();
+    for component in &application.services {
+        let controller: Controller = view(rollout::controller(component));
+        let pod = controller.pod();
+        let containers = pod.init_containers.iter().chain(&pod.containers);
+        let fetchable = containers.filter(|it| it.image_pull_policy != Some(PullPolicy::Never));
+        images.extend(fetchable.map(|it| it.image.clone()).filter(|it| !has_digest(it)));
+    }
+    images
+}
+
+/// Returns the node that is to fetch an image, unless two have it. `builder` is the host name of
+/// the node that has just built it, and may not list it yet.
+fn second_holder<'a>(
+    image: &str,
+    builder: Option<&str>,
+    nodes: &'a [Node],
+    pods: &[Pod],
+) -> Option<&'a Node> {
+    let is_builder = |node: &Node| builder.is_some() && node.label(HOSTNAME_LABEL) == builder;
+    let has_it = |node: &&Node| {
+        let own = pods.iter().filter(|pod| pod.spec.node_name == node.name());
+        let runs_it = own.flat_map(|pod| &pod.spec.containers).any(|it| it.image == image);
+        runs_it || is_builder(node) || lists(node, image)
+    };
+    let (holders, others): (Vec<_>, Vec<_>) = nodes.iter().filter(|it| is_up(it)).partition(has_it);
+    if holders.len() >= 2 {
+        return None;
+    }
+    others.into_iter().find(|node| is_usable(node) && node.label(SIMULATED).is_none())
+}
+
+/// Like [`fetch`], but does not wait for a node that is lost meanwhile.
+async fn fetch_while_up(client: &Client, query: &Query, image: &str, node: &Node) -> Result<()> {
+    let loss = async {
+        loop {
+            tokio::time::sleep(NODE_POLL_INTERVAL).await;
+            // A failed read says nothing about the node, and the fetch has its own time limit.
+            if let Ok(now) = objects::find::<Node>(client, &node.key()).await
+                && now.is_none_or(|now| !is_up(&now))
+            {
+                bail!("the node is not ready");
+            }
+        }
+    };
+    tokio::select! {
+        fetched = Box::pin(fetch(client, query, image, node.name())) => fetched,
+        lost = loss => lost,
+    }
+}
+
+/// Reports whether a node's status lists an image. A name that cannot be parsed matches nothing,
+/// which at worst costs a needless fetch.
+pub(crate) fn lists(node: &Node, image: &str) -> bool {
+    let Ok(wanted) = Reference::parse(image).map(|it| it.with_default_tag()) else { return false };
+    let names = node.status.images.iter().flat_map(|image| &image.names);
+    names.filter_map(|name| Reference::parse(name).ok()).any(|own| {
+        own.name() == wanted.name()
+            && match wanted.digest() {
+                Some(digest) => own.digest() == Some(digest),
+                None => own.tag() == wanted.tag(),
+            }
+    })
 }
 
 /// Makes a node fetch an image of a project.
@@ -287,6 +356,37 @@ mod tests {
 
         let chosen = choose(&application, &placed.iter().copied().collect(), &nodes, Some("b"));
         assert_eq!(String::from_iter(chosen.into_values()), expected, "{services:?}");
+    }
+
+    #[test]
+    fn an_image_is_fetched_until_two_nodes_that_are_up_have_it() {
+        for (builder, states, expected) in [
+            (None, ["runs", "", ""], Some("1")),
+            (None, ["runs", "lists", ""], None),
+            (None, ["runs", "lists lost", ""], Some("2")),
+            (None, ["lists", "cordoned", ""], Some("2")),
+            (Some("0"), ["", "", ""], Some("1")),
+            (Some("0"), ["", "", "runs"], None),
+        ] {
+            let mut nodes = Vec::<Node>::new();
+            let mut pods = Vec::<Pod>::new();
+            for (name, state) in ["0", "1", "2"].into_iter().zip(states) {
+                let ready = if state.contains("lost") { "Unknown" } else { "True" };
+                let listed = if state.contains("lists") { "bb:latest" } else { "bb:other" };
+                nodes.push(view(
+                    &json!({"metadata": {"name": name, "labels": {HOSTNAME_LABEL: name}},
+                    "spec": {"unschedulable": state == "cordoned"},
+                    "status": {"images": [{"names": [listed]}],
+                        "conditions": [{"type": "Ready", "status": ready}]}}),
+                ));
+                let image = if state == "runs" { "bb" } else { "other" };
+                pods.push(view(
+                    &json!({"spec": {"nodeName": name, "containers": [{"image": image}]}}),
+                ));
+            }
+            let next = second_holder("bb", builder, &nodes, &pods);
+            assert_eq!(next.map(Meta::name), expected, "{builder:?} {states:?}");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Applies a project's services in the order of `depends_on`, and waits for them.
 
+mod lost;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use isopod_kube_workload::extension::RUN_ONCE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub(super) use self::lost::lost_run;
 use self::watch::Watch;
 use super::{removal, resource_of, warn};
 use crate::causes::{self, Kubectl};
@@ -338,7 +340,9 @@ impl<'a> Rollout<'a> {
         let Some(object) = current(self.client, component).await else { return String::new() };
         let pods = self.client.list(&Resource::PODS, self.query).await.unwrap_or_default();
 
-        let problem = pods.iter().filter(|pod| is_current(pod, &object)).find_map(pod_problem);
+        let loss = lost_run(self.client, &object, &pods).await.unwrap_or_default();
+        let mut own = pods.iter().filter(|pod| is_current(pod, &object));
+        let problem = loss.or_else(|| own.find_map(pod_problem));
         problem.map(|problem| format!(": {problem}")).unwrap_or_default()
     }
 
@@ -414,6 +418,11 @@ async fn apply<'a>(
         for old in removal::list(client, &resource, &own).await? {
             let is_other = old.name() != new.name() || *resource.kind != *new["kind"].text();
             if is_other || view::<Controller>(&old).has_ended() {
+                // The pod of such a run would not go away.
+                let pods = client.list(&Resource::PODS, &own).await?;
+                if let Some(loss) = lost_run(client, &old, &pods).await? {
+                    bail!("{} cannot run again: {loss}", component.name);
+                }
                 let options = json!({"propagationPolicy": "Background"});
                 client.delete(&resource, &old.key(), &options).await?;
                 removal::await_absence(client, &Resource::PODS, &own).await?;

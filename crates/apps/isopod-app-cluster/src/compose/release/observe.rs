@@ -47,7 +47,10 @@ impl Observer {
                 let controller: Controller = view(&object);
                 let workload = controller.workload();
                 let service = names.get(workload).map_or(workload, |name| name.as_str());
-                let instances = self.instances(&controller, &object, &pods)?;
+                let mut instances = self.instances(&controller, &object, &pods)?;
+                if let Some(loss) = rollout::lost_run(client, &object, &pods).await? {
+                    instances.iter_mut().for_each(|it| it.state = State::Invalid(loss.clone()));
+                }
                 observation.entry(service.to_owned()).or_default().extend(instances);
             }
         }

@@ -14,7 +14,9 @@ use isopod_kube_client::{Client, Object};
 use isopod_kube_compose::{Application, Component};
 use serde_json::Value;
 
-use super::{Options, PATIENCE, Stage, closed_port, controller, goal, is_current, is_scheduled};
+use super::{
+    Options, PATIENCE, Stage, closed_port, controller, goal, is_current, is_scheduled, lost_run,
+};
 use crate::compose::release::observe::{Observer, UNSCHEDULED};
 use crate::compose::resource_of;
 use crate::lifecycle::view;
@@ -59,6 +61,9 @@ impl<'a> Watch<'a> {
 
         let applied = controller(component);
         let object = client.get(&resource_of(applied)?, &applied.key()).await?;
+        if lost_run(client, &object, pods).await?.is_some() {
+            return Ok(Stage::Failed);
+        }
         let instances = self.current_instances(&object, pods)?;
         let worst = instances.iter().map(|instance| self.judge(component, instance)).max();
 

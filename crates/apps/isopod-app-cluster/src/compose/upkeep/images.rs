@@ -8,12 +8,11 @@ use isopod_kube_client::{Client, Key};
 use isopod_kube_operations::relocation::probe::{self, Outcome, Probe};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PodSpec, PullPolicy, Secret};
-use isopod_registry::Reference;
 use isopod_transaction::history;
 
 use super::{Round, project_of};
 use crate::compose::History;
-use crate::compose::placement::{IMAGE_COPY_TIMEOUT, admits, is_usable};
+use crate::compose::placement::{IMAGE_COPY_TIMEOUT, admits, is_usable, lists};
 use crate::lifecycle::{Controller, view};
 
 const COPIES: usize = 2;
@@ -105,20 +104,6 @@ impl Attempts {
             .filter(|node| outcome(node).is_none())
             .min_by_key(|node| !admits(pod, node))
     }
-}
-
-/// Reports whether a node's status lists an image. A name that cannot be parsed matches nothing,
-/// which at worst costs a needless fetch.
-pub(super) fn lists(node: &Node, image: &str) -> bool {
-    let Ok(wanted) = Reference::parse(image).map(|it| it.with_default_tag()) else { return false };
-    let names = node.status.images.iter().flat_map(|image| &image.names);
-    names.filter_map(|name| Reference::parse(name).ok()).any(|own| {
-        own.name() == wanted.name()
-            && match wanted.digest() {
-                Some(digest) => own.digest() == Some(digest),
-                None => own.tag() == wanted.tag(),
-            }
-    })
 }
 
 /// Returns the images of the releases that run or can be returned to, the newest first.

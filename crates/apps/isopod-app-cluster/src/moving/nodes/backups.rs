@@ -64,7 +64,8 @@ impl Repository {
             false if is_optional => Vec::new(),
             false => bail!(
                 "this server has no {shown}; name the repository and its password there, or pass \
-                 --allow-empty to begin with empty volumes"
+                 --adopt for directories that you have brought here, or --allow-empty to begin with \
+                 empty volumes"
             ),
         };
 

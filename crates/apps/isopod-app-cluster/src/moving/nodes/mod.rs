@@ -3,6 +3,7 @@
 pub mod adopt;
 mod backups;
 pub mod drain;
+mod images;
 mod preflight;
 mod projects;
 mod recovery;

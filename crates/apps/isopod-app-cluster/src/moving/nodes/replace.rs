@@ -17,8 +17,8 @@ use isopod_kube_workload::extension::SINGLETON;
 
 use super::backups::{Backup, Repository, SETTINGS};
 use super::{
-    Last, Request, ask, await_successors, await_users, follow, last_transfer, movable_paths,
-    other_rows, preflight, print_plan, recovery, report_volumes, say,
+    Last, Request, ask, await_successors, await_users, follow, images, last_transfer,
+    movable_paths, other_rows, preflight, print_plan, recovery, report_volumes, say,
 };
 
 /// The question that follows the plan.
@@ -36,6 +36,7 @@ struct ChosenBackup {
     name: String,
     users: Vec<Pod>,
     time: Timestamp,
+    id: String,
     /// Its ID and age, for the user.
     origin: String,
 }
@@ -82,6 +83,8 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     let mut transfer = Transfer::new(Kind::Replace, name, &target, &inventory);
     check_risks(request, choice, &survey, &transfer)?;
     ask(QUESTION, request.is_confirmed)?;
+    let backup_ids = chosen.iter().map(|it| it.id.as_str()).collect();
+    images::restore_missing(client, &inventory.pods, &survey.nodes, &target, &backup_ids).await?;
     preflight::check(client, request, &survey, &mut inventory, Some(&target)).await?;
 
     transfer.submit(client, last.as_ref()).await?;
@@ -276,7 +279,13 @@ impl Restores<'_> {
         let origin = format!("backup {} of {}, {age}", backup.short_id(), time.rfc3339());
         self.rows.push(format!("RESTORE\t{kind} {name}\ton {target}, from {origin}"));
         let users = self.survey.pods.iter().filter(|pod| is_user(pod)).cloned().collect();
-        self.chosen.push(ChosenBackup { name, users, time: backup.time, origin });
+        self.chosen.push(ChosenBackup {
+            name,
+            users,
+            time: backup.time,
+            id: backup.id.clone(),
+            origin,
+        });
     }
 }
 
