@@ -54,12 +54,6 @@ pub enum ContentError {
         /// The most that is read.
         limit: u64,
     },
-    /// The lease is unknown or has run out.
-    #[error("lease {id:?} does not exist or has expired")]
-    NoLease {
-        /// The lease's ID.
-        id: String,
-    },
     /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),

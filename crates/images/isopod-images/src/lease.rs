@@ -1,11 +1,10 @@
-//! Leases: named claims, with an end, on content and snapshots that no image holds yet.
+//! Leases: named claims on content and snapshots that no image holds.
 //!
-//! Durable leases are for callers outside the store (a build's cache, a transfer that spans a
-//! restart). What a running operation holds is kept in memory alone: it ends with the process.
+//! The build cache has durable ones, which are written with a step's layer. What a running
+//! operation holds is kept in memory alone: it ends with the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, lock};
@@ -22,9 +21,6 @@ pub struct Lease {
     pub purpose: String,
     /// The creation time.
     pub created: Timestamp,
-    /// The expiry time; never, if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires: Option<Timestamp>,
     /// Blobs held. What they refer to is held too.
     #[serde(default)]
     pub blobs: BTreeSet<Digest>,
@@ -37,8 +33,6 @@ pub struct Lease {
 #[derive(Debug)]
 pub struct Leases {
     journal: Arc<Journal>,
-    /// Serialises read-change-write of a lease's record.
-    change: Mutex<()>,
     volatile: Mutex<Volatile>,
 }
 
@@ -57,44 +51,7 @@ pub(crate) struct Held {
 
 impl Leases {
     pub(crate) fn new(journal: Arc<Journal>) -> Self {
-        Self { journal, change: Mutex::new(()), volatile: Mutex::default() }
-    }
-
-    /// Takes a lease, or renews the one of that name.
-    pub fn take(
-        &self,
-        id: &str,
-        purpose: &str,
-        lifetime: Option<Duration>,
-    ) -> Result<(), ContentError> {
-        let _change = lock(&self.change);
-        let now = Timestamp::now();
-        let expires =
-            lifetime.map(|time| Timestamp::from_nanos(now.nanos() + time.as_nanos() as i128));
-        let mut lease = self.get(id)?.unwrap_or(Lease {
-            purpose: String::new(),
-            created: now,
-            expires: None,
-            blobs: BTreeSet::new(),
-            snapshots: BTreeSet::new(),
-        });
-        lease.purpose = purpose.to_owned();
-        lease.expires = expires;
-        self.put(id, &lease)
-    }
-
-    /// Holds a blob under a lease.
-    pub fn hold_blob(&self, id: &str, digest: &Digest) -> Result<(), ContentError> {
-        self.update(id, |lease| {
-            lease.blobs.insert(digest.clone());
-        })
-    }
-
-    /// Holds a snapshot, and those below it, under a lease.
-    pub fn hold_snapshot(&self, id: &str, key: &str) -> Result<(), ContentError> {
-        self.update(id, |lease| {
-            lease.snapshots.insert(key.to_owned());
-        })
+        Self { journal, volatile: Mutex::default() }
     }
 
     /// Gives a lease up. Unknown ones are no error.
@@ -102,23 +59,9 @@ impl Leases {
         Ok(self.journal.commit(Batch::new().delete(format!("{}{id}", records::LEASE)))?)
     }
 
-    /// All leases that have not ended, by name.
+    /// Returns all leases, by name.
     pub fn list(&self) -> Result<Vec<(String, Lease)>, ContentError> {
-        let now = Timestamp::now();
-        let mut all = records::scan::<Lease>(&self.journal, records::LEASE)?;
-        all.retain(|(_, lease)| lease.expires.is_none_or(|end| end > now));
-        Ok(all)
-    }
-
-    /// Names of leases that have ended.
-    pub(crate) fn expired(&self) -> Result<Vec<String>, ContentError> {
-        let now = Timestamp::now();
-        let all = records::scan::<Lease>(&self.journal, records::LEASE)?;
-        Ok(all
-            .into_iter()
-            .filter(|(_, lease)| lease.expires.is_some_and(|end| end <= now))
-            .map(|(id, _)| id)
-            .collect())
+        Ok(records::scan(&self.journal, records::LEASE)?)
     }
 
     /// Begins to hold things for a running operation.
@@ -134,26 +77,6 @@ impl Leases {
     /// All that running operations hold.
     pub(crate) fn held(&self) -> Vec<Held> {
         self.lock().held.values().cloned().collect()
-    }
-
-    fn update(&self, id: &str, change: impl FnOnce(&mut Lease)) -> Result<(), ContentError> {
-        let _change = lock(&self.change);
-        let now = Timestamp::now();
-        let mut lease = self
-            .get(id)?
-            .filter(|lease| lease.expires.is_none_or(|end| end > now))
-            .ok_or_else(|| ContentError::NoLease { id: id.to_owned() })?;
-        change(&mut lease);
-        self.put(id, &lease)
-    }
-
-    fn get(&self, id: &str) -> Result<Option<Lease>, ContentError> {
-        Ok(records::get(&self.journal, &format!("{}{id}", records::LEASE))?)
-    }
-
-    fn put(&self, id: &str, lease: &Lease) -> Result<(), ContentError> {
-        let key = format!("{}{id}", records::LEASE);
-        Ok(self.journal.commit(Batch::new().put(key, records::encode(lease)))?)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Volatile> {

@@ -1,8 +1,8 @@
 //! Content store, snapshots, unpacking and archives of container images.
 //!
 //! [`Images`] is the whole: names, documents, layers and snapshots under one directory. Its parts
-//! can be used by themselves: the [`ContentStore`], any [`snapshot::Snapshotter`], the [`tar`]
-//! reader and writer, and [`layer::unpack`]. All of it is synchronous; share an [`Images`]
+//! can be used by themselves: the [`ContentStore`], any [`snapshot::Snapshotter`], and the [`tar`]
+//! reader and writer. All of it is synchronous; share an [`Images`]
 //! between threads by cloning it. It knows neither registries nor containers, and takes names
 //! as they are: what `debian` is short for is for the caller to know.
 //!

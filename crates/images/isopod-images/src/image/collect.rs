@@ -76,12 +76,8 @@ struct Marked {
 impl Images {
     /// Removes what nobody refers to.
     pub fn collect(&self) -> Result<Collected, ImageError> {
-        let gate = self.inner.gate.write().unwrap_or_else(PoisonError::into_inner);
-        let collected = self.sweep()?;
-        drop(gate);
-
-        self.release_expired()?;
-        Ok(collected)
+        let _gate = self.inner.gate.write().unwrap_or_else(PoisonError::into_inner);
+        self.sweep()
     }
 
     /// Space taken, exactly: bytes of all files of the store but its journal.
@@ -335,13 +331,6 @@ impl Images {
             }
         }
         Ok(doomed)
-    }
-
-    fn release_expired(&self) -> Result<(), ImageError> {
-        for id in self.inner.leases.expired()? {
-            self.inner.leases.release(&id)?;
-        }
-        Ok(())
     }
 }
 

@@ -185,7 +185,6 @@ impl Transaction {
         let record = Lease {
             purpose: "build cache".to_owned(),
             created: Timestamp::now(),
-            expires: None,
             blobs: BTreeSet::from([layer.blob.digest.clone()]),
             snapshots: BTreeSet::from([layer.chain.to_string()]),
         };

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 
 use isopod_base::{Digest, lock};
 
-use super::unpack::{Outcome, unpack_hashed};
+use super::unpack::{Outcome, unpack};
 use crate::content::{Cancel, Follower};
 use crate::error::LayerError;
 use crate::failpoint;
@@ -116,13 +116,7 @@ impl LayerJob {
         Ok(Self { thread: Some(thread), consumed, cancel, slots: Arc::clone(slots) })
     }
 
-    /// Compressed bytes unpacked so far.
-    #[must_use]
-    pub fn progress(&self) -> u64 {
-        self.consumed.load(Ordering::Relaxed)
-    }
-
-    /// The count behind [`LayerJob::progress`], for whoever watches while another thread joins.
+    /// The count of compressed bytes unpacked so far, for whoever watches while another thread joins.
     #[must_use]
     pub fn counter(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.consumed)
@@ -155,7 +149,7 @@ fn run(
         if arrival.algorithm() == Some(algorithm) { Some(&digest) } else { None };
     let counted = Counted { input, consumed: Arc::clone(progress) };
     let read = || progress.load(Ordering::Relaxed);
-    let outcome = unpack_hashed(counted, read, &mut layer, algorithm, hashed, limits)?;
+    let outcome = unpack(counted, read, &mut layer, algorithm, hashed, limits)?;
     if let Some(expected) = expected
         && *expected != outcome.diff_id
     {

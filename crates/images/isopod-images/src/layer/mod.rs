@@ -10,4 +10,5 @@ pub use compression::{Compression, decompress};
 pub(crate) use job::Slots;
 pub use job::{LayerJob, UnpackedLayer};
 pub(crate) use path::name as entry_name;
-pub use unpack::{Outcome, unpack};
+pub use unpack::Outcome;
+pub(crate) use unpack::unpack;

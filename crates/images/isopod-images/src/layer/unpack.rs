@@ -28,20 +28,9 @@ pub struct Outcome {
 /// Reads a layer to its end and unpacks it into `layer`.
 ///
 /// `algorithm` is that of the diff id. `read` counts the compressed bytes taken in so far, for
-/// the limit on expansion.
-pub fn unpack<R: Read + Send>(
-    input: R,
-    read: impl Fn() -> u64 + Send,
-    layer: &mut StagedLayer,
-    algorithm: Algorithm,
-    limits: &Limits,
-) -> Result<Outcome, LayerError> {
-    unpack_hashed(input, read, layer, algorithm, None, limits)
-}
-
-/// As [`unpack`]. If somebody hashes the input by `algorithm` anyway, `hashed` tells the digest
-/// once the input has ended: a layer that is not compressed need not be hashed again.
-pub(super) fn unpack_hashed<R: Read + Send>(
+/// the limit on expansion. If somebody hashes the input by `algorithm` anyway, `hashed` tells the
+/// digest once the input has ended: a layer that is not compressed need not be hashed again.
+pub(crate) fn unpack<R: Read + Send>(
     input: R,
     read: impl Fn() -> u64 + Send,
     layer: &mut StagedLayer,

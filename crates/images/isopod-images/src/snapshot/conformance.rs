@@ -234,7 +234,7 @@ fn stack(images: &Images, prefix: &str, archives: &[Vec<u8>]) {
         let mut layer = snapshots.stage().expect("stages");
         let bytes = archive.clone();
         let limits = images.limits();
-        unpack(&bytes[..], || 0, &mut layer, isopod_base::Algorithm::Sha256, limits)
+        unpack(&bytes[..], || 0, &mut layer, isopod_base::Algorithm::Sha256, None, limits)
             .expect("unpacks");
         layers.push((format!("{prefix}-{}", index + 1), layer));
     }

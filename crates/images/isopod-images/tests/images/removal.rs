@@ -1,5 +1,7 @@
 //! The images that a removal or a prune deletes, and those that it must keep.
 
+use std::os::fd::AsRawFd;
+
 use isopod_base::Digest;
 use isopod_images::{ContainerUse, Image, Images, Removal, RemoveOptions};
 
@@ -127,8 +129,13 @@ fn a_layer_without_an_image_stays_while_anything_stands_on_it() {
     let store = store();
     let images = &store.images;
     let snapshots = images.snapshots();
-    for (layer, parent) in [("base", None), ("middle", Some("base")), ("top", Some("middle"))] {
-        snapshots.prepare("new", parent).unwrap();
+    let root = snapshots.prepare("step", None).unwrap().open(&Default::default()).unwrap();
+    std::fs::write(format!("/proc/self/fd/{}/file", root.as_raw_fd()), "built").unwrap();
+    drop(root);
+    let step = images.begin("test").unwrap().commit_step("step", &[], "build").unwrap();
+    let base = step.unwrap().chain.to_string();
+    for (layer, parent) in [("middle", base.as_str()), ("top", "middle")] {
+        snapshots.prepare("new", Some(parent)).unwrap();
         snapshots.commit(layer, "new").unwrap();
     }
     let collect = || images.collect().unwrap().snapshots;
@@ -137,10 +144,9 @@ fn a_layer_without_an_image_stays_while_anything_stands_on_it() {
     assert_eq!(collect(), [""; 0]);
     snapshots.remove("reader").unwrap();
 
-    images.leases().take("build", "test", None).unwrap();
-    images.leases().hold_snapshot("build", "base").unwrap();
+    // The step's lease holds the lowest layer.
     assert_eq!(collect(), ["top", "middle"]);
     images.leases().release("build").unwrap();
-    assert_eq!(collect(), ["base"]);
+    assert_eq!(collect(), [base]);
     assert_clean(images);
 }

@@ -1,7 +1,5 @@
 //! Blobs, leases, names, removal and collection.
 
-use std::time::Duration;
-
 use isopod_base::Digest;
 use isopod_images::tar::Kind;
 use isopod_images::{
@@ -145,8 +143,8 @@ fn collection_spares_what_is_held() {
     let images = &store.images;
     let image = load_one(images, &docker_archive("a:1", &[tar(&[file("f", "x")])]));
     images.prepare("container", &image).unwrap();
-    images.leases().take("mine", "test", Some(Duration::from_secs(3600))).unwrap();
-    images.leases().hold_blob("mine", &image.target.digest).unwrap();
+    let transaction = images.begin("test").unwrap();
+    assert!(transaction.has_blob(&image.target.digest));
     let keep = RemoveOptions { keep_unreferenced: true, force: true };
     images.remove("a:1", keep, &|_| Vec::new()).unwrap();
     let collected = images.collect().unwrap();
@@ -154,11 +152,9 @@ fn collection_spares_what_is_held() {
     images.snapshots().remove("container").unwrap();
     let collected = images.collect().unwrap();
     assert_eq!((collected.snapshots.len(), collected.blobs.len()), (1, 0), "{collected:?}");
-    images.leases().take("mine", "ended", Some(Duration::ZERO)).unwrap();
+    drop(transaction);
     let collected = images.collect().unwrap();
     assert_eq!(collected.blobs.len(), 3, "{collected:?}");
-    assert!(images.leases().list().unwrap().is_empty());
-    assert!(images.leases().hold_blob("mine", &image.id).is_err());
     assert_clean(images);
 }
 
