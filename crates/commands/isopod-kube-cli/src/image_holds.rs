@@ -68,7 +68,7 @@ pub(crate) async fn maintain(machine: &Machine<'_>) -> Infallible {
 
     let mut written = None;
     loop {
-        let objects = Vec::from_iter(informers.iter().flat_map(Informer::list));
+        let objects = Vec::from_iter(informers.iter().flat_map(|informer| informer.list()));
         let images = objects.iter().flat_map(|object| images_of(object)).collect();
         if written.as_ref() != Some(&images) {
             write(&Hold { owner: machine.data, images: Some(&images) }).await;

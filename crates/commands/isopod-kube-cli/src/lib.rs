@@ -55,6 +55,7 @@ use std::path::Path;
 use isopod_app_cluster::Exit;
 use isopod_command::{Command, Dialect, Program, Request, Syntax};
 
+pub use isopod_app_cluster::names_manifests;
 #[cfg(feature = "offers")]
 pub use offers::process::{Mesos, MesosMaster, MesosNode};
 pub use operations::upgrade_trial_main;
@@ -71,12 +72,6 @@ const GROUPS: &[isopod_command::Group] = &[
     operations::volumes::GROUP,
     tokens::GROUP,
 ];
-
-/// Returns whether the words after `up` or `down` mean the cluster, not the engine.
-// This is no re-export, because `cargo semver-checks` cannot follow one into another crate.
-pub fn names_manifests(words: &[OsString]) -> bool {
-    isopod_app_cluster::names_manifests(words)
-}
 
 /// Runs `isopod server`, or `kube-apiserver` if that is the first argument's file name.
 pub fn server_main(arguments: Vec<OsString>) -> i32 {

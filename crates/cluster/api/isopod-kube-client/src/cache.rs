@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::{Key, Object};
 
 /// A change of one object of a [`TypedInformer`](crate::TypedInformer). At least one side is present.
+/// If the object was deleted and created again while the watch was down, the sides have different UIDs.
 #[derive(Debug)]
 pub struct TypedChange<T> {
     /// The object before, unless it is new.

@@ -5,10 +5,10 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use isopod_kube_client::{Client, Config, Informers, Object, Resource, WorkQueue};
+//! use isopod_kube_client::{Client, Config, Informer, Object, Query, Resource, WorkQueue};
 //!
 //! let client = Client::new(&Config::load(None, None)?, "example")?;
-//! let pods = Informers::new(&client).get(&Resource::PODS);
+//! let pods = Informer::start(&client, &Resource::PODS, Query::default());
 //! let queue = WorkQueue::new();
 //! let changed = queue.clone();
 //! pods.on_change(move |change| changed.add(change.object().key()));
@@ -55,7 +55,7 @@ pub use config::{
 pub use discovery::{Discovered, Discovery};
 pub use election::{Leadership, LeaseTerm};
 pub use error::Error;
-pub use informer::{Change, IndexFunction, Informer, Informers};
+pub use informer::{Change, Informer};
 pub use isopod_kube_schema::{Key, LabelSelector, Object};
 pub use label_keys::unmerge_label_keys;
 pub use packed::PackedList;

@@ -11,7 +11,7 @@ use crate::{Client, Event, Key, Object, PackedList, Query, Resource, Update, ref
 
 type Handler<T> = Box<dyn Fn(&TypedChange<T>) + Send>;
 
-/// The typed form of [`Informer`](crate::Informer), whose methods have the same meaning.
+/// A cache of one resource. It retries for ever, and stops when its last clone is dropped.
 pub struct TypedInformer<T> {
     state: Arc<State<T>>,
     task: Option<Arc<Task>>,
@@ -99,11 +99,6 @@ impl<T: Send + Sync + 'static> TypedInformer<T> {
         *self.state.is_synced.borrow()
     }
 
-    /// Returns the revision up to which the cache is complete.
-    pub fn revision(&self) -> u64 {
-        lock(&self.state.cache).revision
-    }
-
     /// Returns one object.
     pub fn get(&self, key: &Key) -> Option<Arc<T>> {
         lock(&self.state.cache).get(key)
@@ -143,7 +138,8 @@ impl<T: Send + Sync + 'static> TypedInformer<T> {
         handlers.push(Box::new(handler));
     }
 
-    /// Puts the result of a write into the cache before the watch brings it.
+    /// Puts the result of a write into the cache before the watch brings it, so that the writer
+    /// does not act on an older state. The object must still exist and match the query.
     pub fn observe(&self, json: Value) {
         let entry = self.state.entry(json);
         self.state.change(|cache| cache.observe(entry));
