@@ -28,7 +28,6 @@ mod settings;
 mod standard;
 mod tls;
 mod tokens;
-mod traffic;
 mod trust;
 mod version;
 mod wake;

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode};
@@ -11,7 +12,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use isopod_http::server::next_client;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
+use tokio_util::io::{InspectReader, InspectWriter};
 
 use crate::api::Api;
 use crate::authority::Forgiving;
@@ -19,8 +22,8 @@ use crate::grpc::ResponseBody;
 use crate::http::Access;
 use crate::listen::{Arrival, Listener};
 use crate::loops::Loops;
+use crate::metrics::Metrics;
 use crate::peer::Peer;
-use crate::traffic::Counted;
 use crate::{gateway, grpc, http as plain};
 
 /// The timeout for a client to send a request's head.
@@ -70,6 +73,20 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
     stop.wait_for(|stop| *stop).await.ok();
 }
 
+/// Counts the bytes of a connection, those of HTTP itself included.
+fn counted(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    metrics: Arc<Metrics>,
+) -> impl AsyncRead + AsyncWrite + Unpin {
+    let of_reader = Arc::clone(&metrics);
+    let reader = InspectReader::new(stream, move |bytes: &[u8]| {
+        of_reader.received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+    });
+    InspectWriter::new(reader, move |bytes: &[u8]| {
+        metrics.sent_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+    })
+}
+
 async fn connection(
     arrival: Arrival,
     api: Arc<Api>,
@@ -91,8 +108,8 @@ async fn connection(
         async move { Ok::<_, Infallible>(respond(api, &peer, &connections, request).await) }
     });
 
-    let serving = builder
-        .serve_connection(TokioIo::new(Forgiving::new(Counted::new(stream, metrics))), service);
+    let serving =
+        builder.serve_connection(TokioIo::new(Forgiving::new(counted(stream, metrics))), service);
     tokio::pin!(serving);
     // At shutdown, the calls in progress may finish.
     let ended = tokio::select! {

@@ -8,7 +8,7 @@ use isopod_etcd_client::proto::etcdserverpb::{
     PutResponse, RangeRequest, TxnRequest, TxnResponse,
 };
 use isopod_mvcc as mvcc;
-use isopod_mvcc::{Command, Operation, Request, Response, State};
+use isopod_mvcc::{Command, Request, Response, State};
 
 use crate::convert;
 use crate::error::{INTERNAL_MISMATCH, NOT_SUPPORTED_FOR_LEARNER};
@@ -86,7 +86,9 @@ pub(crate) async fn txn(call: Call, request: TxnRequest) -> Result<TxnResponse, 
     let request = convert::txn_request(request)?;
     request.validate(call.api.limits.max_txn_ops)?;
 
-    let response = if only_reads(&request) {
+    // A transaction that only reads needs no entry in the log.
+    let only_reads = !request.writes();
+    let response = if only_reads {
         call.linearize().await?;
         call.read(|state, actor| {
             let command = Command { actor: actor.cloned(), request: Request::Txn(request) };
@@ -102,15 +104,6 @@ pub(crate) async fn txn(call: Call, request: TxnRequest) -> Result<TxnResponse, 
         }
     };
     Ok(convert::txn_response(call.header(response.revision), response))
-}
-
-/// Whether a transaction needs no entry in the log.
-fn only_reads(txn: &mvcc::TxnRequest) -> bool {
-    txn.success.iter().chain(&txn.failure).all(|operation| match operation {
-        Operation::Range(_) => true,
-        Operation::Txn(txn) => only_reads(txn),
-        Operation::Put(_) | Operation::Delete(_) => false,
-    })
 }
 
 pub(crate) async fn compact(
