@@ -71,6 +71,14 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
+impl Answer {
+    /// Returns the first header of a name, in any case.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let found = self.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.as_str())
+    }
+}
+
 /// Sends a request and reads the answer to its end.
 pub fn request(
     address: &Address,
@@ -115,7 +123,8 @@ pub fn exchange(address: &Address, bytes: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<Answer> {
+/// Parses a whole answer.
+pub fn parse(bytes: &[u8]) -> Result<Answer> {
     let end = bytes
         .windows(4)
         .position(|four| four == b"\r\n\r\n")

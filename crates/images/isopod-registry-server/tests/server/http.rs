@@ -3,20 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// An answer.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
-}
-
-impl Answer {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let found = self.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
-    }
-}
+pub(crate) use isopod_testkit::http::Answer;
 
 /// Sends a request; `Content-Length` is added if there is a body or the method wants one.
 pub(crate) fn exchange(
@@ -48,36 +35,5 @@ pub(crate) fn exchange(
     if bytes.is_empty() {
         read?;
     }
-    Ok(parse(&bytes))
-}
-
-fn parse(bytes: &[u8]) -> Answer {
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").expect("a head");
-    let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
-    let mut lines = head.split("\r\n");
-    let status = lines.next().and_then(|line| line.split(' ').nth(1)).expect("a status line");
-    let headers: Vec<(String, String)> = lines
-        .filter_map(|line| line.split_once(':'))
-        .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
-        .collect();
-    let chunked = headers
-        .iter()
-        .any(|(name, value)| name.eq_ignore_ascii_case("transfer-encoding") && value == "chunked");
-    let rest = &bytes[end + 4..];
-    let body = if chunked { unchunk(rest) } else { rest.to_vec() };
-    Answer { status: status.parse().expect("a number"), headers, body }
-}
-
-fn unchunk(mut rest: &[u8]) -> Vec<u8> {
-    let mut body = Vec::new();
-    while let Some(line) = rest.windows(2).position(|two| two == b"\r\n") {
-        let size = String::from_utf8_lossy(&rest[..line]).into_owned();
-        let size = usize::from_str_radix(size.trim(), 16).expect("a chunk's size");
-        if size == 0 {
-            break;
-        }
-        body.extend_from_slice(&rest[line + 2..line + 2 + size]);
-        rest = &rest[line + 4 + size..];
-    }
-    body
+    isopod_testkit::http::parse(&bytes).map_err(std::io::Error::other)
 }
