@@ -178,11 +178,14 @@ mod long {
             "comm -23 <(pgrep httpd | sort) <(pgrep --parent $(pgrep -d, httpd) | sort)";
         let before = host.run(ROOT, processes)?;
 
-        let upgrade = "dpkg --install /srv/new/isopod_*.deb
-             for unit in isopod isopod-server; do
-                 until test /proc/$(systemctl show -P MainPID $unit)/exe -ef /usr/bin/isopod; do sleep 1; done
+        // The upgrade notes send 0.1 through 0.3.0.
+        let upgrade = "for package in /srv/between/isopod.deb /srv/new/isopod_*.deb; do
+                 dpkg --install $package
+                 for unit in isopod isopod-server; do
+                     until test /proc/$(systemctl show -P MainPID $unit)/exe -ef /usr/bin/isopod; do sleep 1; done
+                 done
+                 until isopod cluster status --check; do sleep 1; done
              done
-             until isopod cluster status --check; do sleep 1; done
              isopod kubectl create job later --image base -- true
              isopod kubectl wait job/later --for condition=Complete --timeout 600s";
         let failures = std::thread::scope(|scope| {
@@ -274,7 +277,8 @@ impl Host {
         Ok(Some(Self(Debian::boot(suite, packages, &[8080, 8081, 8082], files.path())?)))
     }
 
-    /// Boots a machine that has the package of `ISOPOD_RELEASED` in `/srv`, and ours in `/srv/new`.
+    /// Boots a machine that has the package of `ISOPOD_RELEASED` in `/srv`, that of 0.3.0 in
+    /// `/srv/between`, and ours in `/srv/new`.
     fn boot_released() -> Result<Option<Self>> {
         if let Some(reason) = Debian::missing_prerequisite() {
             skip("the upgrade of the package", &reason);
@@ -285,6 +289,9 @@ impl Host {
         let files = temp_dir("files")?;
         let name = "isopod_0.1.0_amd64.deb";
         std::fs::copy(Path::new(&released).join(name), files.path().join(name))?;
+        let between = files.path().join("between");
+        std::fs::create_dir(&between)?;
+        repository::copy_package(repository::RELEASE_622EE6E9, &between.join("isopod.deb"))?;
         package(&files.path().join("new"))?;
         copy_project(files.path())?;
         let packages = ["e2fsprogs", "ufw"];

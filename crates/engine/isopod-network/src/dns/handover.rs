@@ -49,16 +49,12 @@ pub fn hold_sockets(program: &Path, exec_root: &Path, engine_pid: u32) -> Result
 }
 
 /// `isopod dns-holder PID` is the holder. It closes its standard output when it has the sockets, or
-/// writes an error there. `isopod dns-holder PID EXEC_ROOT` starts one, for a package's script.
+/// writes an error there.
 pub fn holder_main(arguments: Vec<OsString>) -> i32 {
     let pid = arguments.get(1).and_then(|pid| pid.to_str()?.parse::<u32>().ok());
     let outcome = match (pid, arguments.get(2..)) {
         (Some(pid), Some([])) => hold(pid).map_err(|error| error.to_string()),
-        (Some(pid), Some([exec_root])) => {
-            let started = hold_sockets(Path::new("/proc/self/exe"), Path::new(exec_root), pid);
-            started.map_err(|error| format!("isopod: {}\n", isopod_base::chain(&error)))
-        }
-        _ => Err("Usage: isopod dns-holder PID [EXEC_ROOT]\n".to_owned()),
+        _ => Err("Usage: isopod dns-holder PID\n".to_owned()),
     };
 
     let Err(message) = outcome else { return 0 };

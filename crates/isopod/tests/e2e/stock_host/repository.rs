@@ -16,6 +16,7 @@ const STEP_SECONDS: u64 = 3600;
 /// The variables that name the folder with the package of each release.
 const RELEASE_1B831ED8: &str = "ISOPOD_LAST_RELEASE";
 const RELEASE_C87BAABA: &str = "ISOPOD_RELEASED_APPS";
+pub(super) const RELEASE_622EE6E9: &str = "ISOPOD_RELEASED_SITE";
 
 #[test]
 fn debian_12_installs_only_a_genuine_package() -> Result<()> {
@@ -156,16 +157,25 @@ fn sign(repository: &Path) -> Result<()> {
 }
 
 fn add_shop_and_release(files: &Path, variable: &str) -> Result<()> {
+    copy_package(variable, &files.join("last.deb"))?;
+    // The upgrade notes send 0.1 through 0.3.0, the last release that takes over its ports.
+    if variable == RELEASE_1B831ED8 {
+        copy_package(RELEASE_622EE6E9, &files.join("between.deb"))?;
+    }
+
+    let example = checkout().join("examples/shop");
+    std::fs::copy(crate::shop::long::base_image(&example), files.join("shop-base.tar"))?;
+    succeed(Command::new("cp").arg("-r").arg(example).arg(files.join("app")))
+}
+
+/// Copies the package of the release whose folder a variable names.
+pub(super) fn copy_package(variable: &str, target: &Path) -> Result<()> {
     let released = std::env::var_os(variable).with_context(|| {
         format!("{variable} is not set: scripts/test --long builds that release")
     })?;
     let mut copy = Command::new("sh");
     copy.args(["-c", r#"cp "$0"/isopod_*_amd64.deb "$1""#]);
-    succeed(copy.arg(released).arg(files.join("last.deb")))?;
-
-    let example = checkout().join("examples/shop");
-    std::fs::copy(crate::shop::long::base_image(&example), files.join("shop-base.tar"))?;
-    succeed(Command::new("cp").arg("-r").arg(example).arg(files.join("app")))
+    succeed(copy.arg(released).arg(target))
 }
 
 fn checkout() -> PathBuf {

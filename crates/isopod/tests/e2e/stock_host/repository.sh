@@ -96,18 +96,35 @@ deploy_with_last_release() {
 
 runs_installed_program() { [ "/proc/$(systemctl show -P MainPID "$1")/exe" -ef /usr/bin/isopod ]; }
 
-upgrade() {
-    before=$(pgrep --oldest postgres)
-    old_version=$(isopod --version)
-    run_install_script
-    isopod --version | grep commit
-    [ "$(isopod --version)" != "$old_version" ]
+# The proxy and the cluster's add-ons are replaced some time after their units.
+serves_with_installed_program() {
+    for pid in $(pgrep -f '^isopod (proxy serve|kube-network)'); do
+        [ "/proc/$pid/exe" -ef /usr/bin/isopod ] || return 1
+    done
+}
+
+await_upgrade() {
     patiently runs_installed_program isopod
     if [ "$TARGET" = cluster ]; then
         patiently runs_installed_program isopod-server
         patiently isopod cluster status --check
     fi
+    patiently serves_with_installed_program
     patiently isopod status --check
+}
+
+upgrade() {
+    before=$(pgrep --oldest postgres)
+    if [ -e /srv/between.deb ]; then
+        dpkg --install /srv/between.deb
+        await_upgrade
+    fi
+
+    old_version=$(isopod --version)
+    run_install_script
+    isopod --version | grep commit
+    [ "$(isopod --version)" != "$old_version" ]
+    await_upgrade
     [ "$(pgrep --oldest postgres)" = "$before" ]
 }
 
