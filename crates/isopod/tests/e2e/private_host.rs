@@ -153,6 +153,11 @@ fn a_released_backup_of_an_application_restores_whole() {
 }
 
 #[test]
+fn a_released_server_starts_with_all_that_it_has_stored() {
+    run("stored-server");
+}
+
+#[test]
 fn every_command_works_on_a_restored_server() {
     run("backup-lost-server");
 }
