@@ -85,7 +85,11 @@ fn add(site: &Site, flags: &Parsed) -> Result<()> {
     );
 
     let url = match flags.operands[1].as_str() {
-        "-" => std::io::read_to_string(std::io::stdin().take(URL_BYTES_MAX))?.trim().to_owned(),
+        "-" => {
+            let mut bytes = Vec::new();
+            std::io::stdin().take(URL_BYTES_MAX).read_to_end(&mut bytes)?;
+            isopod_base::text::decode(&bytes).context("standard input")?.trim().to_owned()
+        }
         url => url.to_owned(),
     };
     let hold = isopod_base::units::parse_duration(flags.get("hold").unwrap_or("1m"))

@@ -209,6 +209,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn settings_saved_on_windows_are_adopted() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let etc = directory.path();
+        let utf16 = "\u{feff}repo: /old\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        fs::write(etc.join(SETTINGS), Vec::from_iter(utf16))?;
+        fs::write(etc.join(VARIABLES), "\u{feff}RESTIC_PASSWORD=secret\r\n")?;
+
+        let access = adopt(etc)?.expect("backups").access;
+        assert_eq!([access.repository, access.password], ["/old", "secret"]);
+        Ok(())
+    }
+
+    #[test]
     fn settings_written_by_hand_are_adopted_and_kept() -> Result<()> {
         let directory = tempfile::tempdir()?;
         let etc = directory.path();

@@ -35,7 +35,7 @@ pub fn write(path: &Path, content: &impl Serialize) -> Result<()> {
 }
 
 pub(crate) fn read_text(path: &Path) -> Result<Option<String>> {
-    match std::fs::read_to_string(path) {
+    match isopod_base::text::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         text => text.map(Some).with_context(|| format!("cannot read {}", path.display())),
     }

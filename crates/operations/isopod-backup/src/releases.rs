@@ -111,7 +111,7 @@ fn load_settings(words: &[String]) -> Result<Settings> {
 /// Returns only if they are set already, or on an error.
 fn adopt_environment(words: &[String]) -> Result<()> {
     let path = config_directory().join("backup.env");
-    let text = match std::fs::read_to_string(&path) {
+    let text = match isopod_base::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         text => text.map_err(anyhow::Error::from),
     };

@@ -176,7 +176,11 @@ pub fn backup_command() -> Command {
     command.arg0("isopod").arg("backup").stdin(Stdio::null());
 
     // Most repositories need no variables, and the command fails by itself for one that does.
-    let read = || anyhow::Ok(isopod_environment_file::parse(&std::fs::read(BACKUP_ENVIRONMENT)?)?);
+    let read = || {
+        let bytes = std::fs::read(BACKUP_ENVIRONMENT)?;
+        let text = isopod_base::text::decode_with_comments(&bytes)?;
+        anyhow::Ok(isopod_environment_file::parse(text.as_bytes())?)
+    };
     let entries = read().unwrap_or_else(|error| {
         if Path::new(BACKUP_ENVIRONMENT).exists() {
             tracing::warn!("cannot read {BACKUP_ENVIRONMENT}: {error}");
