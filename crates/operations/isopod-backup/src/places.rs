@@ -54,13 +54,22 @@ fn members(data_root: &Path, settings_directory: Option<&Path>) -> Vec<PathBuf> 
     // The server's default stays where it is when daemon.json moves the engine's data root.
     candidates.extend(settings_directory.map(|_| isopod_kube_client::default_data_directory()));
 
-    let read = |file: &PathBuf| serde_json::from_slice::<ImageHold>(&fs::read(file).ok()?).ok();
     let holds = entries(&data_root.join("image-holds"));
-    candidates.extend(holds.iter().filter_map(read).map(|hold| hold.owner));
+    candidates.extend(holds.iter().filter_map(|file| owner(file)));
 
     let mut seen = BTreeSet::new();
     candidates.retain(|path| path.is_absolute() && is_member(path) && seen.insert(resolved(path)));
     candidates
+}
+
+/// Returns the data directory of the cluster that has written an [`ImageHold`].
+fn owner(file: &Path) -> Option<PathBuf> {
+    // A cluster writes a temporary file first.
+    file.extension().filter(|end| *end == "json")?;
+    let read = || -> Result<ImageHold> { Ok(serde_json::from_slice(&fs::read(file)?)?) };
+    let unread =
+        |error: &_| warn(format!("cannot look for a cluster in {}: {error:#}", file.display()));
+    Some(read().inspect_err(unread).ok()?.owner)
 }
 
 /// Returns the `data-dir` of a settings file, or of the last drop-in that has one.
@@ -83,9 +92,12 @@ fn configured(file: &Path) -> Option<PathBuf> {
     })
 }
 
+/// Lists a directory in order. One that cannot be read may hide a cluster, so that gives a warning.
 fn entries(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+    let mut paths = crate::directories::list(directory).unwrap_or_else(|error| {
+        warn(format!("cannot look for a cluster in {}: {error}", directory.display()));
+        Vec::new()
+    });
     paths.sort();
     paths
 }
