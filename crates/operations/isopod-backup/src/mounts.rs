@@ -1,9 +1,9 @@
 //! Reads mount tables, to find out who uses a directory.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
+
+use isopod_base::path::from_mount_table;
 
 use crate::directories;
 use crate::output::warn;
@@ -113,26 +113,15 @@ fn parse(text: &[u8]) -> Vec<Mount> {
     let mount = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ').skip(2);
         let device = fields.next()?.to_vec();
-        let root = unescape(fields.next()?);
-        let point = unescape(fields.next()?);
+        let root = from_mount_table(fields.next()?);
+        let point = from_mount_table(fields.next()?);
 
         let mut options = fields.last().unwrap_or_default().split(|byte| *byte == b',');
-        let upper = options.find_map(|option| option.strip_prefix(b"upperdir=")).map(unescape);
+        let upper =
+            options.find_map(|option| option.strip_prefix(b"upperdir=")).map(from_mount_table);
         Some(Mount { device, root, point, upper })
     };
     text.split(|byte| *byte == b'\n').filter_map(mount).collect()
-}
-
-/// Decodes the octal escapes, such as `\040`, of a path.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut pieces = field.split(|byte| *byte == b'\\');
-    let mut path = pieces.next().unwrap_or_default().to_vec();
-    for piece in pieces {
-        let (digits, rest) = piece.split_at(piece.len().min(3));
-        path.extend(u8::from_str_radix(&String::from_utf8_lossy(digits), 8));
-        path.extend(rest);
-    }
-    OsString::from_vec(path).into()
 }
 
 #[cfg(test)]

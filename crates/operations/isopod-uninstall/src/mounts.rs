@@ -1,12 +1,11 @@
 //! The mount table, and the installation's mounts in it.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
-use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use isopod_base::path::from_mount_table;
 use rustix::fs::{AtFlags, CWD, statat};
 use rustix::io::Errno;
 use rustix::mount::{
@@ -115,22 +114,10 @@ impl Mount {
 
 fn parse(table: &[u8]) -> Vec<Mount> {
     let mount = |line: &[u8]| {
-        let mut fields = line.split(|byte| *byte == b' ').map(unescape);
+        let mut fields = line.split(|byte| *byte == b' ').map(from_mount_table);
         Some(Mount { source: fields.next()?, point: fields.next()? })
     };
     table.split(|byte| *byte == b'\n').filter_map(mount).collect()
-}
-
-/// Decodes the octal escapes of fstab(5).
-fn unescape(mut field: &[u8]) -> PathBuf {
-    let mut bytes = Vec::new();
-    while let [first, rest @ ..] = field {
-        let digits = rest.get(..3).filter(|_| *first == b'\\');
-        let escaped = digits.and_then(|it| u8::from_str_radix(str::from_utf8(it).ok()?, 8).ok());
-        bytes.push(escaped.unwrap_or(*first));
-        field = if escaped.is_some() { &rest[3..] } else { rest };
-    }
-    OsString::from_vec(bytes).into()
 }
 
 #[cfg(test)]
@@ -141,7 +128,7 @@ mod tests {
     fn escapes_in_the_table_are_decoded() {
         let mounts = parse(b"/dev/loop1 /a\\040b/\\134040\\012 ext4 rw 0 0\n");
         assert_eq!(mounts[0], Mount { source: "/dev/loop1".into(), point: "/a b/\\040\n".into() });
-        assert_eq!(unescape(b"/c\\"), Path::new("/c\\"));
+        assert_eq!(from_mount_table(b"/c\\"), Path::new("/c\\"));
     }
 
     #[test]

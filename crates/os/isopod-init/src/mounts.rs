@@ -97,5 +97,5 @@ pub(crate) fn detect_type(device: &Path) -> Result<&'static str> {
 pub(crate) fn mount_points() -> Vec<PathBuf> {
     let table = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let targets = table.lines().filter_map(|line| line.split(' ').nth(1));
-    targets.map(|target| target.replace("\\040", " ").into()).collect()
+    targets.map(|target| isopod_base::path::from_mount_table(target.as_bytes())).collect()
 }

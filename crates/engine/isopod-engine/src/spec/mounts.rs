@@ -278,21 +278,25 @@ fn check_propagation(point: &MountPoint) -> Result<()> {
     };
     let source = std::fs::canonicalize(&point.source)
         .map_err(Error::io(format_args!("look at {}", point.source)))?;
-    let table = std::fs::read_to_string("/proc/self/mountinfo")
-        .map_err(Error::io("read /proc/self/mountinfo"))?;
+    let table =
+        std::fs::read("/proc/self/mountinfo").map_err(Error::io("read /proc/self/mountinfo"))?;
     // ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS [PROPAGATION…] - …
-    let fields = table.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-    let mount = fields
-        .filter(|fields| fields.len() > 6 && source.starts_with(fields[4]))
-        .max_by_key(|fields| Path::new(fields[4]).components().count());
-    let Some(fields) = mount else { return Ok(()) };
-    let mut optional = fields[6..].iter().take_while(|field| **field != "-");
-    if optional.any(|field| wanted.iter().any(|kind| field.starts_with(kind))) {
+    let mounts = table.split(|byte| *byte == b'\n').filter_map(|line| {
+        let mut fields = line.split(|byte| *byte == b' ');
+        Some((isopod_base::path::from_mount_table(fields.nth(4)?), fields))
+    });
+    let mount = mounts
+        .filter(|(place, _)| source.starts_with(place))
+        .max_by_key(|(place, _)| place.components().count());
+    let Some((place, fields)) = mount else { return Ok(()) };
+    let mut optional = fields.take_while(|field| *field != b"-");
+    if optional.any(|field| wanted.iter().any(|kind| field.starts_with(kind.as_bytes()))) {
         return Ok(());
     }
     Err(Error::invalid(format_args!(
         "path {} is mounted on {} but it is not {kinds} mount",
-        point.source, fields[4]
+        point.source,
+        place.display()
     )))
 }
 
