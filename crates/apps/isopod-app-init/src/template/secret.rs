@@ -1,9 +1,11 @@
 //! Random values in the forms that templates ask for.
 
-use anyhow::{Context, Result, anyhow};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use anyhow::{Context, Result};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use hmac::{Hmac, KeyInit, Mac};
 use isopod_base::times::Timestamp;
 use serde_json::{Value, json};
+use sha2::Sha256;
 
 /// The most characters or bytes of a value.
 pub(super) const LENGTH_MAX: usize = 4096;
@@ -45,9 +47,10 @@ pub(super) fn token(key: &str, mut claims: Value) -> Result<String> {
     fields.entry("iat").or_insert(now.into());
     fields.entry("exp").or_insert((now + TOKEN_LIFETIME_S).into());
 
-    let key =
-        isopod_jwt::Key::new("HS256", Some(key.as_bytes()), None).map_err(|it| anyhow!(it))?;
-    key.issue(json!({"typ": "JWT"}), &claims).context("cannot sign a token")
+    let encode = |part: &Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
+    let signed = format!("{}.{}", encode(&json!({"alg": "HS256", "typ": "JWT"})), encode(&claims));
+    let signature = Hmac::<Sha256>::new_from_slice(key.as_bytes())?.chain_update(&signed).finalize();
+    Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature.into_bytes())))
 }
 
 /// Returns a text that starts with the first class, as an account's name must, and that has every
