@@ -168,7 +168,8 @@ pub(crate) fn environment_files(project: &Project) -> Vec<PathBuf> {
 pub(crate) fn optional_files(project: &Project) -> Vec<&str> {
     let services = project.services.values().chain(project.disabled.values());
     let entries = services.flat_map(|service| service.items("env_file"));
-    let is_optional = |entry: &&Node| entry.get("required").is_some_and(|it| it.as_bool() != Some(true));
+    let is_optional =
+        |entry: &&Node| entry.get("required").is_some_and(|it| it.as_bool() != Some(true));
     entries.filter(is_optional).filter_map(|entry| entry.get("path")?.as_str()).collect()
 }
 

@@ -225,7 +225,8 @@ fn origin_of(loaded: &Loaded, inputs: &Inputs, top: &Top) -> Result<Origin> {
 
 /// Fails if a path leads out of the boundary, unless the command line has `named` it.
 fn check_boundary(inputs: &Inputs, boundary: &Path, named: &[PathBuf]) -> Result<()> {
-    let resolve = |path: &Path| path.canonicalize().with_context(|| format!("examine {}", path.display()));
+    let resolve =
+        |path: &Path| path.canonicalize().with_context(|| format!("examine {}", path.display()));
     let is_named = |path: &Path| {
         named.iter().any(|it| it.starts_with(path) || path == it.with_file_name(".env"))
     };
@@ -234,9 +235,11 @@ fn check_boundary(inputs: &Inputs, boundary: &Path, named: &[PathBuf]) -> Result
     for path in &inputs.followed {
         let real = resolve(path)?;
         // A directory above a named file is exempt, but its other content is not.
-        let mut below = inputs.paths.range(path.clone()..).take_while(|(it, _)| it.starts_with(path));
+        let mut below =
+            inputs.paths.range(path.clone()..).take_while(|(it, _)| it.starts_with(path));
         ensure!(
-            (path.starts_with(boundary) && real.starts_with(&real_boundary)) || below.all(|(it, _)| is_named(it)),
+            (path.starts_with(boundary) && real.starts_with(&real_boundary))
+                || below.all(|(it, _)| is_named(it)),
             "{} lies outside {}, and is not sent: move it there, or store a secret with `isopod env set`",
             real.display(),
             boundary.display()

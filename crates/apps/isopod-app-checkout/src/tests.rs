@@ -147,7 +147,9 @@ fn a_link_does_not_lead_out_of_the_repository() {
 
 #[test]
 fn a_project_that_leaves_its_files_to_the_server_is_refused() {
-    let home = checkout("echo 'services: {web: {image: a}}' >compose.yaml; echo ISOPOD_REMOTE_FILES=1 >.env");
+    let home = checkout(
+        "echo 'services: {web: {image: a}}' >compose.yaml; echo ISOPOD_REMOTE_FILES=1 >.env",
+    );
     let refusal = pack(&home.path().join("shop")).err().unwrap().to_string();
     assert!(refusal.contains("ISOPOD_REMOTE_FILES is set"), "{refusal}");
 }

@@ -23,7 +23,11 @@ pub fn project_directory() -> PathBuf {
 /// Returns one of a command's compose files and project directories that lies outside `directory`,
 /// and so is about another project than the file there.
 #[must_use]
-pub fn find_outside<'a>(directory: &Path, named: &'a [String], operands: &'a [String]) -> Option<&'a String> {
+pub fn find_outside<'a>(
+    directory: &Path,
+    named: &'a [String],
+    operands: &'a [String],
+) -> Option<&'a String> {
     let is_project = |word: &&String| {
         FILE_NAMES.iter().chain(&["Dockerfile"]).any(|name| Path::new(word).join(name).is_file())
     };

@@ -84,6 +84,20 @@ fn plan(file: &Value, name: &str, database: &Database, notes: &mut Vec<String>) 
             notes.push(format!("{user}: it has {present} already, and does not use {name} yet"));
             continue;
         }
+        // The new entries would replace those of such a file, which may name the present database.
+        if service.get("env_file").is_some() {
+            let variables = Vec::from_iter(
+                database.environment.iter().map(|(name, value)| format!("{name}={value}")),
+            );
+            notes.push(format!(
+                "{user}: it has an env_file, and uses {name} once you give it {}",
+                variables.join(" ")
+            ));
+            continue;
+        }
+        if service.get("networks").is_some() {
+            notes.push(format!("{user}: it has networks, so put {name} into one of them"));
+        }
         for (variable, value) in &database.environment {
             let entry = match environment {
                 Value::Array(_) => format!("- {}", yaml_scalar(&format!("{variable}={value}"))),

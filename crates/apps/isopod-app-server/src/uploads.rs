@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_api::upload::{UPLOADS_DIRECTORY, 
+use isopod_app_api::upload::{
     Entry, FILE_BYTES_MAX, FILES_MAX, Manifest, Missing, Origin, ProjectChoice, SOURCE_BYTES_MAX,
-    Up,
+    UPLOADS_DIRECTORY, Up,
 };
 use isopod_app_api::{Code, Problem};
 use isopod_base::files::ignore_missing;

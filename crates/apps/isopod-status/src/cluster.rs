@@ -343,8 +343,10 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
             let line = format!("{subject}: {cause}: isopod explain{flag} -n {namespace} {subject}");
             let is_own = |it: &&Problem| it.namespace == *namespace && it.subject == *subject;
             let is_starting = survey.problems.iter().filter(is_own).all(is_start);
-            faults
-                .push(Fault { is_starting, ..Fault::new(format!("{namespace}/{subject}"), line) });
+            // One broken page may last for weeks, so it must not take the key of an outage.
+            let kind = if problem.problem.contains(" keeps failing") { "path of " } else { "" };
+            let key = format!("{kind}{namespace}/{subject}");
+            faults.push(Fault { is_starting, ..Fault::new(key, line) });
         }
     }
     faults

@@ -79,7 +79,10 @@ fn disk_report(disks: &[Disk<'_>]) -> Option<Report> {
     let is_filling =
         |it: &&Disk<'_>| it.usage.percent() >= DISK_PERCENT_MAX || it.time_left.is_some();
     let faults = disks.iter().filter(is_filling).map(|disk| {
-        Fault::new(disk.path.to_string_lossy(), format!("{}: isopod system df", describe(disk)))
+        // A forecast that was announced must not stand in for the alert of a full disk.
+        let kind = if disk.usage.percent() < DISK_PERCENT_MAX { "forecast of " } else { "" };
+        let key = format!("{kind}{}", disk.path.display());
+        Fault::new(key, format!("{}: isopod system df", describe(disk)))
     });
     let details = disks.iter().map(|Disk { path, usage, .. }| {
         json!({"path": path.to_string_lossy(), "percent": usage.percent(), "availableBytes": usage.available_bytes})
@@ -292,8 +295,10 @@ mod tests {
         let usage = Usage { used_bytes: 1000, available_bytes: 1000, ..Usage::default() };
         let disk =
             Disk { path: Path::new("/d"), usage, time_left: Some(Duration::from_secs(50 * 3600)) };
+        let report = disk_report(&[disk]).expect("a report");
+        assert_eq!(report.faults[0].key, "forecast of /d");
         assert_eq!(
-            disk_report(&[disk]).expect("a report").notes,
+            report.notes,
             ["/d is 50% full, 1kB free, and at this rate full in 2 days: isopod system df"]
         );
     }

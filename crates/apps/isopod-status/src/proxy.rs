@@ -97,8 +97,14 @@ pub(crate) fn route_fault(
 
     // The proxy knows more of an outage than one request shows, so its report comes first.
     let outage = health.fault.as_ref().map(|why| format!("{url} is down: {why}"));
-    let symptom = || Some(format!("{url}: {}", failed_visit.or(health.failing_path.clone())?));
-    Some(SiteFault::of_requests(route, outage.or_else(symptom)?))
+    if let Some(line) = outage.or(failed_visit.map(|visit| format!("{url}: {visit}"))) {
+        return Some(SiteFault::of_requests(route, line));
+    }
+
+    // One broken page may last for weeks, so it shares no alert with an outage.
+    let line = format!("{url}: {}", health.failing_path.as_ref()?);
+    let fault = Fault::new(format!("path of {url}"), line.clone());
+    Some(SiteFault { fault, ..SiteFault::of_requests(route, line) })
 }
 
 fn maintenance(route: &ProxyRoute, health: &ProxyHealth, now: Timestamp) -> SiteFault {
@@ -232,6 +238,8 @@ mod tests {
                 ..ProxyHealth::default()
             };
             let fault = route_fault(&route, &health, text(visit), Timestamp::now());
+            let is_outage = fault.as_ref().is_some_and(|it| it.fault.incident.is_some());
+            assert_eq!(is_outage, !visit.is_empty(), "{expected}");
             assert_eq!(fault.map(|it| it.fault.line), text(expected));
         }
     }

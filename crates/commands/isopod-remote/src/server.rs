@@ -54,7 +54,9 @@ impl Server {
         let mut named = flags.list("file").to_vec();
         named.extend(flags.get("project-directory").map(str::to_owned));
         if let Some(path) = servers::find_outside(&directory, &named, &flags.operands) {
-            bail!("this directory has {FILE_NAME}, but {path} lies outside it: add --host, or run this elsewhere");
+            bail!(
+                "this directory has {FILE_NAME}, but {path} lies outside it: add --host, or run this elsewhere"
+            );
         }
 
         let first = servers::parse(&text)?[0];

@@ -131,9 +131,13 @@ async fn load(site: &Site<'_, Api>, lookup: &ProjectLookup) -> Result<Loaded> {
     };
 
     for path in loaded.variable_optional_files() {
-        let is_used = |name: &String| path.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name);
+        let is_used = |name: &String| {
+            path.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
+        };
         if let Some(name) = stored().await?.into_iter().find(is_used) {
-            bail!("the stored variable {name} chooses the optional file {path}, so it cannot be sent: name the file");
+            bail!(
+                "the stored variable {name} chooses the optional file {path}, so it cannot be sent: name the file"
+            );
         }
     }
     Ok(loaded)

@@ -28,7 +28,9 @@ impl Disk {
     #[must_use]
     pub fn of(lookup: &ProjectLookup) -> Self {
         match &lookup.shell {
-            Some(Shell { variables, root, .. }) => Self { variables: variables.clone(), root: root.clone(), ..Self::new() },
+            Some(Shell { variables, root, .. }) => {
+                Self { variables: variables.clone(), root: root.clone(), ..Self::new() }
+            }
             None => Self::new(),
         }
     }

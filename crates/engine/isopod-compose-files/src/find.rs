@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use isopod_compose::{
-    FILE_NAMES, LoadOptions, Project, Service, Skip, Warning, join_path, load_environment,
+    FILE_NAMES, LoadOptions, Project, Service, Skip, Source, Warning, join_path, load_environment,
     load_partly,
 };
 
@@ -197,7 +197,11 @@ impl<'a> Finder<'a> {
         let files = search(&self.start, &mut self.warnings);
         if self.start.join("Dockerfile").is_file() && !self.covers_dockerfile(&files) {
             let file = self.start.join(FILE_NAMES[0]);
-            self.disk.cache.get_mut().insert(file.clone(), lone_dockerfile(&self.start));
+            // The build reports a Dockerfile that cannot be read. It is no part of the project's texts.
+            let dockerfile =
+                self.disk.clone().read(&self.start.join("Dockerfile")).unwrap_or_default();
+            let text = lone_dockerfile(&self.start, &dockerfile);
+            self.disk.cache.get_mut().insert(file.clone(), text);
             return self.load_files(vec![file]);
         }
         if files.is_empty() {
@@ -282,12 +286,34 @@ fn search(start: &Path, warnings: &mut Vec<Warning>) -> Vec<PathBuf> {
 }
 
 /// Returns the compose file that builds and runs a Dockerfile, and publishes its exposed ports.
-fn lone_dockerfile(directory: &Path) -> String {
+fn lone_dockerfile(directory: &Path, dockerfile: &str) -> String {
     let name = directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let name: String =
         name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
     let name = Some(name.trim_matches('-')).filter(|name| !name.is_empty()).unwrap_or("app");
+
+    // A command of its own without a port may be a task, which must not be repeated.
+    let has = |instruction: &str| {
+        let mut first_words = dockerfile.lines().filter_map(|line| line.split_whitespace().next());
+        first_words.any(|word| word.eq_ignore_ascii_case(instruction))
+    };
+    let is_task = (has("CMD") || has("ENTRYPOINT")) && !has("EXPOSE");
+    let restart = if is_task { "" } else { "restart: unless-stopped, " };
+
     // The user has no file in which to write these.
-    let fields = "restart: unless-stopped, x-isopod-publish-all: true, x-stored-variables: true";
-    format!("services:\n  {name}: {{build: ., {fields}}}\n")
+    let fields = "x-isopod-publish-all: true, x-stored-variables: true";
+    format!("services:\n  {name}: {{build: ., {restart}{fields}}}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lone_dockerfile_restarts_unless_it_may_be_a_task() {
+        for (rest, restarts) in [("", true), ("cmd serve\nexpose 80", true), ("CMD echo", false)] {
+            let text = lone_dockerfile(Path::new("/shop"), &format!("FROM a\n{rest}"));
+            assert_eq!(text.contains("restart"), restarts, "{rest}");
+        }
+    }
 }

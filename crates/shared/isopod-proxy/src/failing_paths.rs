@@ -67,7 +67,8 @@ fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty()).map(|segment| {
         let digits = segment.bytes().filter(u8::is_ascii_digit).count();
         let is_id = digits == segment.len() || digits > 0 && segment.len() >= 8;
-        if is_id || segment.len() >= 24 { "*" } else { segment }
+        let is_data = segment.contains(['@', '%', '=']);
+        if is_id || is_data || segment.len() >= 24 { "*" } else { segment }
     })
 }
 
@@ -257,6 +258,7 @@ mod tests {
         let cases: [(Path, &str); 4] = [
             (|it| format!("/v1/orders/{it}/pay/"), "GET /v1/orders/*/pay"),
             (|it| format!("/reset/c0ffee-{it}"), "GET /reset/*"),
+            (|_| "/leave/a@b.test".to_owned(), "GET /leave/*"),
             (|it| format!("/products/shoe-{}", char::from(b'a' + it)), "GET /products/*"),
             (|_| "/api/checkout".into(), "GET /api/checkout"),
         ];

@@ -48,7 +48,10 @@ struct Draft {
 pub async fn deploy(request: &UpRequest) -> Result<()> {
     if request.is_dry_run {
         // It loads without the stored variables, so it could print files that no check has seen.
-        anyhow::ensure!(request.checked_variables.is_none(), "only an admin may use --dry-run on a cluster");
+        anyhow::ensure!(
+            request.checked_variables.is_none(),
+            "only an admin may use --dry-run on a cluster"
+        );
         let Loaded { mut project, named, .. } = load_for_dry_run(request).await?;
         inputs::narrow(&mut project, &named, &request.scale)?;
         return dry_run(request, project).await;

@@ -188,6 +188,13 @@ fn settle_processes(repository: &Repository, given: &Facts, facts: &mut Facts) -
 
     // The commands and paths in an image of the user's are unknown.
     let Some(dockerfile) = dockerfile else { return Ok(()) };
+    if facts.has("release") && !given.has("release") {
+        let command = facts.get("release");
+        let note = format!(
+            "nothing runs `{command}`: if your image needs it, make it a Procfile's `release`"
+        );
+        facts.notes.push(note);
+    }
     facts.replace("release", given.get("release"));
     facts.replace("port", given.get("port"));
     facts.replace("site", "");
@@ -198,6 +205,10 @@ fn settle_processes(repository: &Repository, given: &Facts, facts: &mut Facts) -
     }
     if !pattern(r"(?im)^\s*(?:CMD|ENTRYPOINT)\s").is_match(&dockerfile) {
         facts.replace("web_command", given.get("web"));
+    } else if given.has("web") {
+        facts
+            .notes
+            .push("web: it runs the Dockerfile's command, and not the Procfile's".to_owned());
     }
     let has_entrypoint = pattern(r"(?im)^\s*ENTRYPOINT\s").is_match(&dockerfile);
     if has_entrypoint && (facts.has("release") || !facts.processes.is_empty()) {
@@ -242,12 +253,13 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     Ok(NewProject { origin, compose, others, notes })
 }
 
-/// Returns a note if the repository's own .dockerignore lets its `.env` into the image.
-fn check_ignored(repository: &Repository) -> Result<Option<String>> {
+/// Returns a note for each usual file of secrets that the repository's own .dockerignore lets into the image.
+fn check_ignored(repository: &Repository) -> Result<Vec<String>> {
     let text = repository.text(".dockerignore")?.unwrap_or_default();
     let list = IgnoreList::parse(&text).context(".dockerignore")?;
-    let is_exposed = repository.has(".env") && !list.excludes(".env");
-    Ok(is_exposed.then(|| "if .env has secrets, add it to .dockerignore".to_owned()))
+    let usual = [".env", ".env.local", ".env.production", "production.env", "config/master.key"];
+    let exposed = usual.into_iter().filter(|path| repository.has(path) && !list.excludes(path));
+    Ok(exposed.map(|path| format!("if {path} has secrets, add it to .dockerignore")).collect())
 }
 
 pub(crate) fn check_domain(domain: &str) -> Result<()> {

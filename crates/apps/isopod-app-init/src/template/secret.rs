@@ -49,7 +49,8 @@ pub(super) fn token(key: &str, mut claims: Value) -> Result<String> {
 
     let encode = |part: &Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
     let signed = format!("{}.{}", encode(&json!({"alg": "HS256", "typ": "JWT"})), encode(&claims));
-    let signature = Hmac::<Sha256>::new_from_slice(key.as_bytes())?.chain_update(&signed).finalize();
+    let signature =
+        Hmac::<Sha256>::new_from_slice(key.as_bytes())?.chain_update(&signed).finalize();
     Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature.into_bytes())))
 }
 

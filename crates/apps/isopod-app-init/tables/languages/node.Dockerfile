@@ -23,6 +23,7 @@ RUN cp -r .next/static .next/standalone/.next/ \
 {{else if .js_prune}}
 RUN --mount=type=cache,target={{.js_cache}} {{.js_prune}}
 {{end}}
+RUN rm -f .npmrc
 
 FROM node:{{.node}}-slim
 {{if .packages}}

@@ -85,7 +85,6 @@
   replace: {js_prune: ''}
 - {if: or .js_workspaces .prisma, replace: {js_prune: ''}}
 - {file: 'next\.config\.m?ts', replace: {js_prune: ''}}
-- {file: '\.env\.production', add: {ignored: '!.env.production'}}
 - if: and (or .next .site) (not .own_dockerfile)
   file: '\.env(?:\.[\w.]+)?'
   match: '(?m)^(NEXT_PUBLIC|VITE|REACT_APP|PUBLIC)_'

@@ -41,7 +41,9 @@ fn check(files: Files<'_>, services: &str, parts: &[&str]) {
     assert_has(last_stage, &[&format!("EXPOSE {}\n", port.expect("a port")), "!\n\n\n"]);
 
     let ignored = IgnoreList::parse(&directory.read(".dockerignore")).expect("a valid list");
-    assert!(ignored.excludes(".git") && ignored.excludes(".env.local"));
+    for secret in [".git", ".env.local", "production.env", "tls/site.key"] {
+        assert!(ignored.excludes(secret), "{secret}");
+    }
     // The guides have nothing to add to these files.
     assert_has(&directory.init("").expect("a second run"), &["nothing to write", "!Left to you"]);
 }

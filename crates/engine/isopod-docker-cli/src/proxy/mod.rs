@@ -224,7 +224,8 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     warn(&status, |_| true)?;
     // The problems have the reason why a route is refused.
     let faults = routes().filter(|(route, _)| !route.is_refused).filter_map(|(route, health)| {
-        Some(format!("{} is down: {}", route.url, health.fault.as_ref()?))
+        let outage = health.fault.as_ref().map(|why| format!("{} is down: {why}", route.url));
+        outage.or_else(|| Some(format!("{}: {}", route.url, health.failing_path.as_ref()?)))
     });
     for warning in faults.chain(limits) {
         writeln!(stderr(), "WARNING: {}", sanitize(&warning))?;

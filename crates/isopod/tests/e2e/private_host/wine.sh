@@ -76,4 +76,5 @@ export WINEPREFIX=$HOME/wine WINEDEBUG=-all WINEPATH='Z:\run\wine\bin' WINEDLLOV
 mkdir "$WINEPREFIX"
 wineserver --persistent
 wine wineboot --init >>/run/wine.log 2>&1
-client() { wine "$CLIENT" "$@"; }
+# With a random layout, Wine now and then finds its fixed addresses taken, and crashes at its start.
+client() { setarch --addr-no-randomize wine "$CLIENT" "$@"; }

@@ -94,7 +94,8 @@ impl Inventory {
         let label = |name| container.config.labels.get(name).map(String::as_str);
         let project = label(PROJECT_LABEL);
         // An upload's files exist only during an `up`, and are those of the next release then.
-        let is_lasting = |path: &&Path| path.is_absolute() && !path.iter().any(|name| name == UPLOADS_DIRECTORY);
+        let is_lasting =
+            |path: &&Path| path.is_absolute() && !path.iter().any(|name| name == UPLOADS_DIRECTORY);
         let directory = label(WORKING_DIR_LABEL).map(Path::new).filter(is_lasting);
 
         let files = label(CONFIG_FILES_LABEL).into_iter().flat_map(|files| files.split(','));

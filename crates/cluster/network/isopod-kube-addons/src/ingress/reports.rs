@@ -85,7 +85,7 @@ impl Outages {
         }
     }
 
-    /// Returns the first fault of each Ingress's routes.
+    /// Returns one fault of each Ingress's routes, an outage if there is one.
     fn causes(&mut self, overview: &Overview, now: Instant) -> BTreeMap<String, String> {
         let earlier = std::mem::take(&mut self.in_maintenance);
         let mut causes = BTreeMap::new();
@@ -100,8 +100,8 @@ impl Outages {
             } else {
                 failing_path.as_ref().map(|path| format!("at {place}, {path}"))
             };
-            if let Some(cause) = cause {
-                causes.entry(name.clone()).or_insert(cause);
+            if let Some(cause) = cause.filter(|_| fault.is_some() || !causes.contains_key(name)) {
+                causes.insert(name.clone(), cause);
             }
         }
         causes

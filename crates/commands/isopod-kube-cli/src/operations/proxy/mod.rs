@@ -140,6 +140,7 @@ async fn list(flags: &Parsed) -> Result<()> {
             total.requests = total.requests.saturating_add(route.requests);
             total.errors = total.errors.saturating_add(route.errors);
             total.fault = total.fault.take().or(route.fault);
+            total.failing_path = total.failing_path.take().or(route.failing_path);
         }
     }
 
