@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use isopod_proxy::Config;
 use isopod_proxy::parent::Overview;
-use isopod_proxy::parent::link::{Link, Request};
+use isopod_proxy::parent::link::{Link, NodeConfig, Request};
 use isopod_proxy::parent::sockets::{self, Sockets};
 
 /// The time for which the routes of a node that has gone stay in force. It may be being upgraded.
@@ -16,7 +16,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Cluster {
     exec_root: PathBuf,
-    link: Option<Link<Overview, Config>>,
+    link: Option<Link<Overview, NodeConfig>>,
     /// The node's last configuration.
     pub(crate) config: Config,
     /// The time at which the link broke, while `config` is still in force.
@@ -71,7 +71,7 @@ impl Cluster {
         let Some(link) = &mut self.link else { return std::future::pending().await };
         match link.receive().await {
             Some(config) => {
-                self.config = config;
+                self.config = config.into();
                 self.lost = None;
             }
             None => {

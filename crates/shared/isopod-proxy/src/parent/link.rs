@@ -10,8 +10,8 @@ use std::marker::PhantomData;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
@@ -36,11 +36,38 @@ pub enum Request {
 }
 
 /// A connection on which each side sends its latest state, as a line of JSON: the node its
-/// [`Config`], and the engine an [`Overview`](super::Overview). Dropping it ends the connection.
+/// [`NodeConfig`], and the engine an [`Overview`](super::Overview). Dropping it ends the connection.
 pub struct Link<Sent, Received> {
     outgoing: watch::Sender<Vec<u8>>,
     incoming: mpsc::Receiver<Received>,
     sent: PhantomData<fn(Sent)>,
+}
+
+/// A node's [`Config`], as it is sent.
+///
+/// The routes of the Gateway API have a field of their own, so that a proxy of 0.3.0 drops them.
+/// It would serve them without their selectors, or fail to read their steps.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NodeConfig {
+    #[serde(flatten)]
+    config: Config,
+    #[serde(default)]
+    gateway_routes: Vec<Route>,
+}
+
+impl From<Config> for NodeConfig {
+    fn from(mut config: Config) -> Self {
+        // Exactly those routes have a selector. They come last, so every route keeps its position.
+        let gateway_routes = config.routes.extract_if(.., |it| it.selector.is_some()).collect();
+        Self { config, gateway_routes }
+    }
+}
+
+impl From<NodeConfig> for Config {
+    fn from(NodeConfig { mut config, gateway_routes }: NodeConfig) -> Self {
+        config.routes.extend(gateway_routes);
+        config
+    }
 }
 
 impl Request {
@@ -189,5 +216,21 @@ mod tests {
             let certificate = merged.certificates.iter().find(|it| it.hosts == [host]).unwrap();
             assert_eq!(certificate.chain, side, "{host}");
         }
+    }
+
+    #[test]
+    fn an_older_proxy_gets_no_route_of_the_gateway_api() {
+        let mut sent = config("cluster", "ingress/+ gateway/+");
+        sent.routes[1].selector = Some(Box::default());
+        sent.sources.insert([10, 0, 0, 1].into(), [10, 0, 1, 1].into());
+        let read = |line: &str| Config::from(serde_json::from_str::<NodeConfig>(line).unwrap());
+
+        let line = serde_json::to_string(&NodeConfig::from(sent.clone())).unwrap();
+        assert_eq!(read(&line), sent);
+
+        // Version 0.3.0 reads and sends a plain `Config`.
+        let older: Config = serde_json::from_str(&line).unwrap();
+        assert_eq!(older.routes, sent.routes[..1]);
+        assert_eq!(read(&serde_json::to_string(&older).unwrap()), older);
     }
 }

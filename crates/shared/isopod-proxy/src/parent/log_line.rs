@@ -43,7 +43,9 @@ impl LogLine {
 
     fn is_of(&self, name: &str) -> bool {
         let host = self.host.split(':').next().unwrap_or_default();
-        let project = self.route.split('/').next();
+        // An HTTPRoute is `httproute/NAMESPACE/NAME`, and an Ingress may have that namespace.
+        let http_route = self.route.strip_prefix("httproute/").filter(|key| key.contains('/'));
+        let project = http_route.unwrap_or(&self.route).split('/').next();
         host.eq_ignore_ascii_case(name) || self.route == name || project == Some(name)
     }
 }
@@ -64,5 +66,25 @@ impl fmt::Display for LogLine {
             or_dash(&self.referrer),
             or_dash(&self.user_agent),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_selects_its_ingresses_and_http_routes() {
+        for (route, name, is_selected) in [
+            ("shop/web", "shop", true),
+            ("httproute/shop/web", "shop", true),
+            ("httproute/shop/web", "httproute/shop/web", true),
+            ("httproute/shop/web", "httproute", false),
+            ("httproute/web", "httproute", true),
+            ("httproute/web", "web", false),
+        ] {
+            let line = LogLine { route: route.into(), ..LogLine::default() };
+            assert_eq!(line.is_of(name), is_selected, "{name} for {route}");
+        }
     }
 }

@@ -29,7 +29,7 @@ use isopod_kube_network::policy::Snapshot;
 use isopod_kube_overlay::Backend;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta};
-use isopod_proxy::parent::link::{self, Link, Request};
+use isopod_proxy::parent::link::{self, Link, NodeConfig, Request};
 use isopod_proxy::parent::{AccessLog, Overview, sockets};
 use isopod_proxy::{Config, Port, Route, Supervisor};
 use tokio::net::{UnixListener, UnixStream};
@@ -65,7 +65,7 @@ struct Controller {
     proxy: Supervisor,
     ports: Ports,
     /// The engine's proxy, while it has the ports and serves the Ingresses too.
-    engine: Option<Link<Config, Overview>>,
+    engine: Option<Link<NodeConfig, Overview>>,
     sources: Sources,
     gateways: Gateways,
     /// The routes of the last update.
@@ -215,7 +215,9 @@ impl Controller {
 
         let is_idle = ingresses.is_empty() && gateways.served_gateways().next().is_none();
         if self.engine.is_some() || is_idle {
-            self.engine.iter().for_each(|engine| engine.send(&config));
+            if let Some(engine) = &self.engine {
+                engine.send(&NodeConfig::from(config));
+            }
             self.proxy.stop();
             self.ports.close();
             self.report(&ingresses, problems);
