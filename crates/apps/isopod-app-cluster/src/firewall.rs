@@ -11,7 +11,7 @@ use isopod_proxy::parent::firewall::closed_ports;
 use serde_json::Value;
 
 use crate::server::own_node;
-use crate::{Address, MANAGER};
+use crate::{Address, MANAGER, gateway_api};
 
 /// An Ingress controller whose ports are closed.
 pub struct BlockedIngress {
@@ -43,13 +43,16 @@ impl BlockedIngress {
         let is_built_in =
             |class: &Value| class.label("app.kubernetes.io/managed-by") == Some("isopod-addons");
         let ingresses: Vec<Ingress> = objects::list(client, &Query::default()).await?;
-        if ingresses.is_empty() || !classes.iter().any(is_built_in) {
+        let gateways = gateway_api::gateways(client).await?;
+        if (ingresses.is_empty() && gateways.is_empty()) || !classes.iter().any(is_built_in) {
             return Ok(None);
         }
 
         // A site with certificates may close HTTP on purpose, and one without them HTTPS.
         let has_tls = |it: &Ingress| !it.spec.tls.is_empty() || !automatic_hosts(it).is_empty();
-        let needed = if ingresses.iter().any(has_tls) { 443 } else { 80 };
+        let mut listeners = gateways.iter().flat_map(|gateway| &gateway.spec.listeners);
+        let has_https = ingresses.iter().any(has_tls) || listeners.any(|it| it.protocol == "HTTPS");
+        let needed = if has_https { 443 } else { 80 };
         let ports = Vec::from_iter(closed.iter().map(ToString::to_string)).join(",");
         Ok(closed.contains(&needed).then(|| Self {
             message: format!("ufw on {} blocks the Ingress on TCP {ports}", node.name()),

@@ -15,6 +15,7 @@ mod deployed;
 mod engine;
 mod exec;
 mod firewall;
+mod gateway_api;
 mod image_name;
 mod images;
 mod jobs;

@@ -47,6 +47,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+pub use isopod_kube_ingress::gateway::{Gateway, HttpRoute};
+
 pub use crate::certificates::orders;
 use crate::context::Context;
 use crate::error::Error;

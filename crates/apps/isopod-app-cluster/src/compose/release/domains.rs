@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use isopod_kube_addons::HttpRoute;
 use isopod_kube_client::{Client, Query, Resource};
 use isopod_kube_compose::{Application, PROJECT_LABEL};
 use isopod_kube_operations::objects;
@@ -10,11 +11,12 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Meta};
 
 use super::super::model::is_of;
+use crate::gateway_api::http_routes;
 
 /// The projects that a domain's owner lets use other paths of it, separated by commas.
 const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 
-/// Fails if a service would claim a domain that another project or Ingress has.
+/// Fails if a service would claim a domain that another project, Ingress or HTTPRoute has.
 pub(in crate::compose) async fn check(
     client: &Client,
     project: &str,
@@ -26,7 +28,8 @@ pub(in crate::compose) async fn check(
     }
 
     let existing = list_all(client).await?;
-    wanted.iter().try_for_each(|ingress| ensure_free(project, ingress, &existing))
+    let routes = http_routes(client).await?;
+    wanted.iter().try_for_each(|ingress| ensure_free(project, ingress, &existing, &routes))
 }
 
 /// Returns the hosts that a release adds to the project's Ingresses.
@@ -55,12 +58,13 @@ pub(super) async fn check_race(
     }
 
     let all = list_all(client).await?;
+    let routes = http_routes(client).await?;
     for mut own in objects::list::<Ingress>(client, query).await? {
         own.spec.rules.retain(|rule| new_hosts.contains(&rule.host));
         let is_earlier = |it: &&Ingress| (it.created(), it.key()) < (own.created(), own.key());
         let rivals = all.iter().filter(is_earlier).filter(|it| !is_of_same_project(it, &own));
         let project = own.label(PROJECT_LABEL).unwrap_or_default();
-        ensure_free(project, &own, &Vec::from_iter(rivals.cloned()))?;
+        ensure_free(project, &own, &Vec::from_iter(rivals.cloned()), &routes)?;
     }
     Ok(())
 }
@@ -79,7 +83,21 @@ async fn list_all(client: &Client) -> Result<Vec<Ingress>> {
     }
 }
 
-fn ensure_free(project: &str, wanted: &Ingress, existing: &[Ingress]) -> Result<()> {
+fn ensure_free(
+    project: &str,
+    wanted: &Ingress,
+    existing: &[Ingress],
+    routes: &[HttpRoute],
+) -> Result<()> {
+    if let Some((host, owner)) = route_conflict(wanted, existing, routes) {
+        bail!(
+            "the domain {host} belongs to the HTTPRoute {} in the namespace {}: choose another \
+             domain, or remove it there",
+            owner.name(),
+            owner.namespace()
+        );
+    }
+
     let Some((host, owner)) = conflict(project, wanted, existing) else { return Ok(()) };
     bail!(
         "the domain {host} belongs to the Ingress {} in the namespace {}: choose another \
@@ -94,9 +112,8 @@ fn hosts_of(ingresses: &[Ingress]) -> BTreeSet<String> {
     ingresses.iter().flat_map(urls).map(|(host, _)| host.to_owned()).collect()
 }
 
-fn is_of_same_project(one: &Ingress, other: &Ingress) -> bool {
-    one.metadata.namespace == other.metadata.namespace
-        && one.label(PROJECT_LABEL) == other.label(PROJECT_LABEL)
+fn is_of_same_project(one: &Ingress, other: &impl Meta) -> bool {
+    one.namespace() == other.namespace() && one.label(PROJECT_LABEL) == other.label(PROJECT_LABEL)
 }
 
 /// Returns the host and path of each rule.
@@ -131,6 +148,33 @@ fn conflict<'a>(
         };
         others.iter().find(is_in_the_way).map(|owner| (host, *owner))
     })
+}
+
+/// Returns an HTTPRoute that would lose a path to the Ingress, which wins a tie in the proxy. Like a
+/// plain Ingress, it shares the other paths of its hosts.
+fn route_conflict<'a>(
+    wanted: &'a Ingress,
+    existing: &[Ingress],
+    routes: &'a [HttpRoute],
+) -> Option<(&'a str, &'a HttpRoute)> {
+    let own = existing.iter().filter(|it| is_of_same_project(it, wanted));
+    let kept = Vec::from_iter(own.flat_map(urls));
+
+    let mut added = urls(wanted).filter(|url| !kept.contains(url));
+    added.find_map(|(host, path)| {
+        let mut others = routes.iter().filter(|it| !is_of_same_project(wanted, *it));
+        others.find(|it| has_url(it, host, path)).map(|owner| (host, owner))
+    })
+}
+
+fn has_url(route: &HttpRoute, host: &str, path: &str) -> bool {
+    let rules = &route.spec.rules;
+    let has_default = rules.is_empty() || rules.iter().any(|rule| rule.matches.is_empty());
+    let matches = rules.iter().flat_map(|rule| &rule.matches);
+    let given = matches.map(|it| it.path.value.as_deref().unwrap_or("/"));
+
+    route.spec.hostnames.iter().any(|it| it == host)
+        && given.chain(has_default.then_some("/")).any(|it| it == path)
 }
 
 #[cfg(test)]
@@ -169,6 +213,26 @@ mod tests {
             let project = wanted.split(' ').next().unwrap();
             let found = conflict(project, &ingress(wanted), &all).is_some();
             assert_eq!(found, is_refused, "{wanted} beside {existing:?}");
+        }
+    }
+
+    #[test]
+    fn a_path_stays_with_its_http_route() {
+        let api = json!([{"matches": [{"path": {"value": "/api"}}]}]);
+        for (rules, existing, wanted, is_refused) in [
+            (json!([]), None, "shop a.test/", true),
+            (json!([{}]), None, "shop a.test/", true),
+            (json!([{}]), None, "shop b.test/", false),
+            (json!([{}]), Some("shop a.test/"), "shop a.test/", false),
+            (api.clone(), None, "shop a.test/", false),
+            (api, Some("shop a.test/"), "shop a.test/api", true),
+        ] {
+            let route = json!({"metadata": {"namespace": "other"},
+                "spec": {"hostnames": ["a.test"], "rules": rules}});
+            let routes = [HttpRoute::from_json(&route).unwrap()];
+            let all = Vec::from_iter(existing.map(ingress));
+            let found = route_conflict(&ingress(wanted), &all, &routes).is_some();
+            assert_eq!(found, is_refused, "{wanted} beside {route}");
         }
     }
 }
