@@ -41,10 +41,10 @@ impl Router {
         for (index, route) in routes.iter().enumerate() {
             let Route { serves_http, serves_https, .. } = *route;
             let path = route.path.normalized();
-            let rule_length = EMPTY_RULE.len() + route.host.len() + path.text().len();
+            let rule_length = Self::default_priority(&route.host, path.text());
             let priority = match path {
                 PathMatch::Fallback => route.priority.unwrap_or(i64::MIN),
-                _ => route.priority.unwrap_or(rule_length as i64),
+                _ => route.priority.unwrap_or(rule_length),
             };
             let selector = route.selector.clone();
             let entry = Entry { path, selector, priority, serves_http, serves_https, index };
@@ -61,6 +61,11 @@ impl Router {
             has_shares: selectors.any(|selector| selector.share.is_some()),
             draws: AtomicU32::new(0),
         }
+    }
+
+    /// Returns the rank of a route without a priority. `path` is normalized, so the prefix `/` is empty.
+    pub fn default_priority(host: &str, path: &str) -> i64 {
+        (EMPTY_RULE.len() + host.len() + path.len()) as i64
     }
 
     /// Returns the position of the route of a GET without headers. `host` is lowercase and has no port.

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use isopod_kube_types::{Condition, Key, Map, Meta};
-use isopod_proxy::{Config, Route};
+use isopod_proxy::{Config, PathMatch, Route, Router};
 
 use self::attachment::Site;
 use self::listeners::GatewayVerdict;
@@ -62,8 +62,8 @@ pub struct Plan {
     routes: BTreeMap<Key, RouteVerdict>,
     /// The proxy's routes, best first.
     table: Vec<(Precedence, Route)>,
-    /// The HTTPRoutes whose backend a NetworkPolicy keeps from this node, each with a message.
-    pub blocked: BTreeSet<(Key, String)>,
+    /// The problems that no condition reports: the HTTPRoute, and an Event's reason and message.
+    pub warnings: BTreeSet<(Key, &'static str, String)>,
 }
 
 #[derive(Debug)]
@@ -194,6 +194,12 @@ impl Plan {
                 own.serves_http = schemes.has_http;
                 own.serves_https = schemes.has_https;
 
+                // An expression's length says nothing about how specific it is. With the rank of
+                // the exact path `/`, which wins the tie, it precedes only the prefix `/`.
+                if matches!(own.path, PathMatch::Pattern(_)) {
+                    own.priority.get_or_insert(Router::default_priority(&own.host, "/"));
+                }
+
                 let selector = own.selector.get_or_insert_default();
                 selector.spans_labels = host.starts_with('*');
                 selector.except_hosts.clone_from(except_hosts);
@@ -201,7 +207,8 @@ impl Plan {
             }
         }
         if !sites.is_empty() {
-            self.blocked.extend(rules.blocked.into_iter().map(|message| (route.key(), message)));
+            let warnings = rules.warnings.into_iter();
+            self.warnings.extend(warnings.map(|(reason, message)| (route.key(), reason, message)));
         }
     }
 }

@@ -32,8 +32,8 @@ pub(super) struct Rules {
     pub(super) has_valid_rule: bool,
     /// The objection to the first backend that cannot be used.
     pub(super) unresolved: Option<Objection>,
-    /// The messages about NetworkPolicies that keep this node from a backend.
-    pub(super) blocked: Vec<String>,
+    /// The reason and the message of each Event about a backend.
+    pub(super) warnings: Vec<(&'static str, String)>,
 }
 
 struct Backend<'a> {
@@ -92,7 +92,12 @@ impl Rules {
         match resolve(route, spec, objects, cluster) {
             Ok((mut resolved, settings)) => {
                 let namespace = spec.namespace.as_deref().unwrap_or(route.namespace());
-                self.blocked.extend(resolved.keep_reachable(namespace, cluster));
+                let blocked = resolved.keep_reachable(namespace, cluster).into_iter();
+                self.warnings.extend(blocked.map(|message| ("BlockedByNetworkPolicy", message)));
+                for ignored in &settings.ignored {
+                    self.warnings
+                        .push(("IgnoredAnnotation", format!("The {ignored} has no effect")));
+                }
                 Backend { spec, target: Some((resolved, settings)) }
             }
             Err(objection) => {

@@ -19,12 +19,18 @@ use crate::{Cluster, Reach};
 const WEB: &str = "{name: web, port: 80, protocol: HTTP}";
 
 /// Has the Services `v1` to `v9` and the Secrets `tls` and `malformed`, in every namespace.
+/// `v9` has a misspelt annotation.
 struct Fixture;
 
 impl Cluster for Fixture {
     fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         let number = key.name.strip_prefix('v')?;
-        let service = json!({"metadata": {"name": key.name}, "spec": {"ports": [{"port": 80}]}});
+        let mut service =
+            json!({"metadata": {"name": key.name}, "spec": {"ports": [{"port": 80}]}});
+        if number == "9" {
+            service["metadata"]["annotations"] =
+                json!({"traefik.ingress.kubernetes.io/service.middleware": "login"});
+        }
         let slice = json!({"ports": [{"port": 80}], "endpoints": [{"addresses": [format!("10.0.0.{number}")]}]});
         Some((typed(&service), vec![typed(&slice)]))
     }
@@ -115,6 +121,11 @@ impl World {
         let mut config = Config::default();
         self.plan().add_to(&mut config);
         config
+    }
+
+    /// Returns the reasons of the Events.
+    fn warnings(&self) -> Vec<&'static str> {
+        self.plan().warnings.into_iter().map(|(_, reason, _)| reason).collect()
     }
 
     /// Checks lines of the form `[METHOD] [https:]HOST/PATH[?QUERY] [HEADER=VALUE…] => OUTCOME`.
@@ -232,6 +243,26 @@ fn an_exact_path_wins_and_then_the_longest_prefix() {
         a/ID/12 => 404
         https:a/match => 404",
     );
+}
+
+#[test]
+fn an_expression_precedes_only_the_prefix_of_all_paths() {
+    let spec = rules(&[
+        ("{path: {value: /}}", "v1"),
+        ("{path: {type: RegularExpression, value: '/.*'}}", "v2"),
+        ("{path: {type: RegularExpression, value: '/longer/.*'}}", "v3"),
+        ("{path: {type: Exact, value: /}}, {path: {type: Exact, value: /login}}", "v4"),
+        ("{path: {value: /a}}", "v5"),
+    ]);
+    for hosts in ["", "a.test"] {
+        World::new(WEB).route("a", &format!("hostnames: [{hosts}], {spec}")).check(
+            "a.test/other => v2
+            a.test/longer/x => v2
+            a.test/ => v4
+            a.test/login => v4
+            a.test/a/b => v5",
+        );
+    }
 }
 
 #[test]
@@ -612,7 +643,14 @@ fn a_network_policy_is_reported_beside_the_status() {
     let world = World::new(listener).route("closed/a", &all_to("v1"));
     world.check("a/ => 503");
     assert_eq!(world.parents(), "ok");
-    assert_eq!(world.plan().blocked.len(), 1);
+    assert_eq!(world.warnings(), ["BlockedByNetworkPolicy"]);
+}
+
+#[test]
+fn an_ignored_annotation_of_a_service_is_reported() {
+    let world = World::new(WEB).route("a", &all_to("v9"));
+    world.check("a/ => v9");
+    assert_eq!(world.warnings(), ["IgnoredAnnotation"]);
 }
 
 #[test]

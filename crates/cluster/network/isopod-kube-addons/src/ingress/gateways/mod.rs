@@ -124,9 +124,9 @@ impl Gateways {
 
     /// Takes the plan that the proxy has just got, and records an Event for each new problem.
     pub(super) fn adopt(&mut self, plan: Plan) {
-        for (key, message) in plan.blocked.difference(&self.plan.blocked) {
+        for (key, reason, message) in plan.warnings.difference(&self.plan.warnings) {
             if let Some(route) = plan.own_routes().find(|route| route.key() == *key) {
-                self.context.events.warning(&route.reference(), "BlockedByNetworkPolicy", message);
+                self.context.events.warning(&route.reference(), reason, message);
             }
         }
         self.plan = Arc::new(plan);

@@ -3,11 +3,13 @@
 //! Each node lists its own address in a Gateway, as in an Ingress. One node writes all conditions,
 //! since nodes whose caches or versions differ would overwrite each other without end.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Resource, TypedInformer, WorkQueue};
 use isopod_kube_ingress::gateway::{Gateway, GatewayAddress, Plan};
+use isopod_kube_network::Node;
 use isopod_kube_types::{Kind, Meta, Time};
 use tokio::sync::watch;
 
@@ -51,7 +53,11 @@ async fn write_all(context: &Context, caches: &GatewayCaches, served: &Served) -
         result = result.and(status::publish(context, &*gateway, &addresses).await);
     }
 
-    let is_writer = proxy_nodes(context).first().is_some_and(|it| it.name() == context.node_name());
+    let nodes = Vec::from_iter(proxy_nodes(context).iter().map(|view| Node::of(view)));
+    let gateways = caches.own_gateways();
+    let entries = gateways.iter().flat_map(|gateway| &gateway.status.addresses);
+    let listed: Vec<IpAddr> = entries.filter_map(|entry| entry.value.parse().ok()).collect();
+    let is_writer = writer(&nodes, &listed).is_some_and(|it| it.name == context.node_name());
     if !is_writer {
         return result;
     }
@@ -65,6 +71,13 @@ async fn write_all(context: &Context, caches: &GatewayCaches, served: &Served) -
         result = result.and(write(context, &ROUTES, &attachments.routes, route).await);
     }
     result
+}
+
+/// Returns the node that writes the conditions. One whose address a Gateway lists is preferred, since
+/// another may run a version without the Gateway API.
+fn writer<'a>(nodes: &'a [Node], listed: &[IpAddr]) -> Option<&'a Node> {
+    let is_listed = |node: &&Node| node.addresses.iter().any(|address| listed.contains(address));
+    nodes.iter().find(is_listed).or(nodes.first())
 }
 
 /// Writes each object for which `update` returns a new status. One failure does not stop the others.
@@ -97,5 +110,18 @@ impl Published for Gateway {
     fn set_listed(&mut self, addresses: Vec<String>) {
         let entry = |value| GatewayAddress { r#type: "IPAddress".into(), value };
         self.status.addresses = addresses.into_iter().map(entry).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_listed_node_writes_the_conditions() {
+        let address = |number: u8| IpAddr::from([10, 0, 0, number]);
+        let nodes = [1, 2, 3].map(|it| Node { addresses: vec![address(it)], ..Node::default() });
+        assert_eq!(writer(&nodes, &[address(3), address(2)]), Some(&nodes[1]));
+        assert_eq!(writer(&nodes, &[]), Some(&nodes[0]));
     }
 }
