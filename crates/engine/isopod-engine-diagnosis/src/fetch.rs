@@ -237,7 +237,7 @@ fn note_coverage(report: &mut Report, container: &Container) {
     }
 }
 
-/// Inspects the listed containers and reads their sockets, because any of them may be the peer of another.
+/// Inspects the listed containers and reads their sockets, since any may be the peer of another.
 async fn load(client: &Client, listed: &[Value]) -> Result<Vec<Container>, ClientError> {
     let mut all = inspect_all(client, listed).await?;
     for container in &mut all {

@@ -23,7 +23,7 @@ services:
 YAML
 code() { curl --silent --max-time 60 --output /dev/null --write-out '%{http_code}' --header 'Host: shop.test' "http://127.0.0.1$1"; }
 # says TEXT COMMAND...: succeeds if the command prints TEXT.
-says() { "${@:2}" >said && grep -F -- "$1" said || { cat said >&2 && false; }; }
+says() { "${@:2}" >said; grep -F -- "$1" said || { cat said >&2 && false; }; }
 both_say() { says "$1" isopod status && says "${2:-$1}" isopod explain && says "${2:-$1}" isopod explain shop; }
 is_well() { says 'projects     running' isopod status && says 'shop: no problem found' isopod explain shop; }
 
