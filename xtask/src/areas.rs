@@ -33,6 +33,8 @@ const SERVICES: &[(&str, &[&str])] = &[
         ],
     ),
     ("apps", &["isopod-restic"]),
+    // A server asks systemd whether the whole machine is shutting down.
+    ("commands", &["isopod-cgroups"]),
     // The base image has one binary for its shell and its package manager.
     ("toolbox", &["isopod-apk-cli"]),
     // Confined workers run under a seccomp filter.
