@@ -96,7 +96,7 @@ impl Checkpoints {
 impl Draft {
     /// Reads the data while it is in use, in at most `rounds` passes, so that the pause finds little.
     pub fn catch_up(&mut self, items: &[Item], rounds: u32) -> Result<()> {
-        self.check_first_copy(items)?;
+        self.check_growth(items)?;
         for _ in 0..rounds {
             let began = Instant::now();
             self.pass(items, Pass::Live, None)?;
@@ -195,12 +195,19 @@ impl Draft {
         all.find(|(known, _)| known.path == item.path).map(|(_, snapshot)| snapshot)
     }
 
-    /// Fails at once if the items that are new cannot fit, in place of copying them up to the limit.
-    fn check_first_copy(&self, items: &[Item]) -> Result<()> {
-        let new = items.iter().filter(|item| self.known(item).is_none() && item.path.is_dir());
+    /// Fails at once if the data has grown by more than can fit. The pass would find that only after it
+    /// has displaced other checkpoints.
+    fn check_growth(&self, items: &[Item]) -> Result<()> {
+        if self.pieces.has_reflinks() {
+            return Ok(());
+        }
         let mut bytes = 0;
-        for item in new.filter(|_| !self.pieces.has_reflinks()) {
-            bytes += isopod_mirror::used_bytes(&item.path)?;
+        for item in items.iter().filter(|item| item.path.is_dir()) {
+            let mut known = BTreeMap::new();
+            if let Some(snapshot) = self.known(item) {
+                snapshot.add_usage(&mut known);
+            }
+            bytes += isopod_mirror::used_bytes(&item.path)?.saturating_sub(known.values().sum());
         }
         if bytes == 0 || self.store.could_make_room(bytes) { Ok(()) } else { Err(Error::NoRoom) }
     }

@@ -168,10 +168,11 @@ fn a_new_checkpoint_displaces_old_ones_and_never_the_reserve() {
         assert!(site.store.disk().unwrap().free_bytes > 130 << 10);
     }
 
-    let newest = site.ids().pop().unwrap();
+    // One that cannot fit displaces none.
+    let before = site.ids();
     site.write("large", 1, 400);
     assert!(matches!(site.take(Hourly), Err(Error::NoRoom)));
-    assert_eq!((site.ids(), site.directory_count()), (vec![set_aside, newest], 2));
+    assert_eq!((site.ids(), site.directory_count()), (before.clone(), before.len()));
 }
 
 #[test]

@@ -146,5 +146,6 @@ isopod unpause site-web-1
 wait $!
 
 # A developer's own project gets none.
+sed -i /x-isopod/d compose.yaml
 isopod up -d -p own
 fails 'gets no checkpoints' isopod checkpoints -p own --take
