@@ -69,7 +69,7 @@ impl Credentials<'_> {
             serving_names: self.names.clone(),
             lifetime: self.lifetime,
         };
-        let enrollment = Arc::new(Enrollment::with_ca(options, Arc::clone(&self.ca)));
+        let enrollment = Arc::new(Enrollment::new(options, Arc::clone(&self.ca)));
         if !self.has_member {
             let is_own = outage::outlast(async || enrollment.claim_datastore(server).await).await?;
             ensure!(is_own, FOREIGN_DATASTORE);

@@ -19,9 +19,7 @@ use crate::protocol::{
     Role, ServerGrant, ServerRequest, Settings,
 };
 use crate::token_records::{TokenRecords, store_ca};
-use crate::{
-    ALL_SHARED_FILES, CA, JoinError, Member, PEER_CA, PEER_CA_KEY, ROTATION_FILES, Token, read_file,
-};
+use crate::{ALL_SHARED_FILES, CA, Member, PEER_CA, PEER_CA_KEY, ROTATION_FILES, Token, read_file};
 
 /// The longest that a request for the list of servers, or for the CAs, waits for a change.
 const LONG_POLL: Duration = Duration::from_secs(45);
@@ -55,17 +53,8 @@ pub struct Enrollment {
 }
 
 impl Enrollment {
-    /// Reads the CA.
-    pub fn new(options: EnrollmentOptions) -> std::result::Result<Self, JoinError> {
-        let ca = ClusterCa::open(&options.directory, None).map_err(|error| match error {
-            ca::CaError::Certificate(error) => JoinError::Certificate(error),
-            other => JoinError::Refused(isopod_base::chain(&other).to_string()),
-        })?;
-        Ok(Self::with_ca(options, Arc::new(ca)))
-    }
-
-    /// Shares the CA with the rest of the server.
-    pub fn with_ca(options: EnrollmentOptions, ca: Arc<ClusterCa>) -> Self {
+    /// Creates the routes, which share the CA with the rest of the server.
+    pub fn new(options: EnrollmentOptions, ca: Arc<ClusterCa>) -> Self {
         Self { options, ca }
     }
 

@@ -47,8 +47,6 @@ use std::sync::Arc;
 /// A running engine. Its methods may be called at the same time from any number of tasks.
 #[derive(Debug)]
 pub struct Engine {
-    /// An id that stays with the data directory.
-    id: String,
     config: Arc<Config>,
     journal: Arc<Journal>,
     launcher: Arc<Launcher>,
@@ -201,7 +199,7 @@ impl Engine {
         );
 
         Ok(Arc::new(Self {
-            id, config, journal, launcher, reserve, events, settings, container_store: store,
+            config, journal, launcher, reserve, events, settings, container_store: store,
             images, volumes, networks, specs, execs, health, logs, tasks, creator, containers,
             files, inspector, builds, budgets, system, sockets,
         }))

@@ -44,11 +44,6 @@ impl Engine {
         self.launcher.program_path()
     }
 
-    /// The id of this engine, which stays with its data root.
-    pub fn id(&self) -> &str {
-        &self.id
-    }
-
     /// Describes the engine and its host.
     pub async fn info(&self) -> Result<Info> {
         self.system.info().await
@@ -63,12 +58,6 @@ impl Engine {
     /// Returns the disk usage.
     pub async fn disk_usage(&self) -> Result<DiskUsage> {
         self.system.disk_usage().await
-    }
-
-    /// The settings that hold now.
-    #[must_use]
-    pub fn live_config(&self) -> Arc<LiveConfig> {
-        self.settings.live_config()
     }
 
     /// Changes settings. If one of them is wrong, all stay as they were.
