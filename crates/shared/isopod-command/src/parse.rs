@@ -27,8 +27,6 @@ pub enum Problem {
 pub enum Dialect {
     /// Go's pflag, as in docker and kubectl: `--name value`, `--name=value`, `-it`, `-ePATH`.
     Pflag,
-    /// `getopt_long`, as in apk: pflag's forms, and any unique prefix of a long name.
-    GetoptLong,
     /// Go's flag package, as in terraform and etcd: `-name` equals `--name`, and short flags
     /// cannot be combined.
     GoFlag,
@@ -67,7 +65,7 @@ pub fn parse(
         } else if argument.len() > 1 && argument.starts_with('-') {
             match syntax.dialect {
                 Dialect::GoFlag => parser.long("-", &argument[1..])?,
-                Dialect::Pflag | Dialect::GetoptLong => parser.shorts(argument)?,
+                Dialect::Pflag => parser.shorts(argument)?,
             }
         } else {
             parser.parsed.operands.push(argument.clone());
@@ -106,15 +104,9 @@ impl Parser<'_> {
         if name == "help" || (name == "h" && self.syntax.dialect == Dialect::GoFlag) {
             return Err(Problem::Help);
         }
-        let all = self.flags.iter().flat_map(|flags| flags.iter());
-        let prefixed: Vec<&Flag> = all.filter(|flag| flag.long.starts_with(name)).collect();
-        Err(Problem::Wrong(match (self.syntax.dialect, prefixed.as_slice()) {
-            (Dialect::GetoptLong, [flag]) => return Ok(flag),
-            (Dialect::GetoptLong, [first, second, ..]) => {
-                format!("ambiguous flag: --{name} matches --{} and --{}", first.long, second.long)
-            }
-            (Dialect::GoFlag, _) => format!("flag provided but not defined: -{name}"),
-            _ => format!("unknown flag: {dashes}{name}"),
+        Err(Problem::Wrong(match self.syntax.dialect {
+            Dialect::GoFlag => format!("flag provided but not defined: -{name}"),
+            Dialect::Pflag => format!("unknown flag: {dashes}{name}"),
         }))
     }
 
@@ -267,12 +259,10 @@ mod tests {
         };
         let wrong = |message: &str| Err(Problem::Wrong(message.to_owned()));
         let go = Syntax::new(Dialect::GoFlag);
-        let getopt = Syntax::new(Dialect::GetoptLong);
         assert_eq!(name(go, "-name x -i -tty=false"), Ok("x".into()));
         assert_eq!(name(go, "--name=x"), Ok("x".into()));
         assert_eq!(name(go, "-it"), wrong("flag provided but not defined: -it"));
         assert_eq!(name(go, "-h"), Err(Problem::Help));
-        assert_eq!(name(getopt, "--na x -it"), Ok("x".into()));
         assert_eq!(name(Syntax::new(Dialect::Pflag), "--na x"), wrong("unknown flag: --na"));
         let aliased = Syntax { dialect: Dialect::Pflag, aliases: &[("title", "name")] };
         assert_eq!(name(aliased, "--title x"), Ok("x".into()));
