@@ -22,10 +22,23 @@ pub fn parse_with(text: &str, options: &Options) -> Result<Vec<Node>> {
         depth: 0,
     };
     let mut documents = Vec::new();
-    while let Some(document) = parser.document()? {
+    while let Some(document) = parser.document().map_err(|it| note_no_break_space(text, it))? {
         documents.push(document);
     }
     Ok(documents)
+}
+
+/// Names a no-break space that stands where YAML needs a space, as in text from a web page. It
+/// looks like one, and the error that it causes may be lines later.
+fn note_no_break_space(text: &str, error: Error) -> Error {
+    let Some(position) = error.position() else { return error };
+    let is_suspect = |line: &str| {
+        let content = line.trim_start_matches([' ', '-']);
+        content.starts_with('\u{a0}') || content.contains(":\u{a0}")
+    };
+    let Some(index) = text.lines().take(position.line).position(is_suspect) else { return error };
+    let note = format!("line {} has a no-break space: replace it with a plain one", index + 1);
+    Error::new(position, format!("{}; {note}", error.message()))
 }
 
 struct Parser<'a> {

@@ -114,6 +114,16 @@ fn errors_name_position_and_cause() {
 }
 
 #[test]
+fn an_error_names_an_earlier_no_break_space() {
+    for (text, line) in [("name:\u{a0}shop\n\nb: 1", 1), ("a: 1\n\u{a0}b\nc: 2", 2)] {
+        let error = parse(text).unwrap_err().to_string();
+        assert!(error.contains(&format!("; line {line} has a no-break space")), "{error}");
+    }
+    let error = parse("a: 10\u{a0}km\nb: c: d").unwrap_err().to_string();
+    assert!(!error.contains("no-break"), "{error}");
+}
+
+#[test]
 fn expansion_and_depth_are_bounded() {
     let chain = |count, value: fn(usize) -> String| {
         (1..count).fold("a0: &a0 x\n".to_owned(), |text, i| {
