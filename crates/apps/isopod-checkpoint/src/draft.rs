@@ -36,6 +36,8 @@ pub struct Draft {
     /// Whether the last pass was over data at rest, and has ended.
     is_instant: bool,
     is_committed: bool,
+    /// The time at which [`Self::catch_up`] gives up.
+    pub deadline: Option<Instant>,
     lock: File,
 }
 
@@ -71,6 +73,7 @@ impl Checkpoints {
             written_bytes: AtomicU64::new(0),
             is_instant: false,
             is_committed: false,
+            deadline: None,
             lock,
         })
     }
@@ -99,7 +102,7 @@ impl Draft {
         self.check_growth(items)?;
         for _ in 0..rounds {
             let began = Instant::now();
-            self.pass(items, Pass::Live, None)?;
+            self.pass(items, Pass::Live, self.deadline)?;
             self.prune()?;
             if began.elapsed() < SHORT_PASS {
                 break;
@@ -113,6 +116,19 @@ impl Draft {
         self.pass(items, Pass::Final, deadline)?;
         self.is_instant = true;
         Ok(())
+    }
+
+    /// Fails if it would have to give way as soon as the data has grown by `bytes`, although it has the
+    /// only copy of some writes.
+    pub fn check_lasting(&self, bytes: u64) -> Result<()> {
+        let used_bytes = self.store.used_bytes()? + self.written_bytes.load(Ordering::Relaxed);
+        if self.store.would_last(used_bytes, bytes) { Ok(()) } else { Err(Error::NoRoom) }
+    }
+
+    /// Reports whether all data has to be read, since the application has no usable checkpoint.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        self.base.is_none()
     }
 
     /// Returns the newest checkpoint, if the last pass has found exactly its data.
@@ -172,9 +188,10 @@ impl Draft {
             }
             let draft_bytes = self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
             // Erasing takes time, which a pause does not have.
+            let may_erase = pass == Pass::Live || deadline.is_none();
             let has_room = bytes == 0
                 || self.store.has_room(stored_bytes + draft_bytes, bytes)
-                || (deadline.is_none() && self.store.make_room(draft_bytes, bytes));
+                || (may_erase && self.store.make_room(draft_bytes, bytes));
             if has_room { Ok(()) } else { Err(ErrorKind::StorageFull.into()) }
         };
 

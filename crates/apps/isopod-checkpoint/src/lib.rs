@@ -48,7 +48,7 @@ pub enum Error {
     Unreadable(PathBuf),
     #[error("the disk is short of space")]
     NoRoom,
-    #[error("the data cannot be read within the time of a pause")]
+    #[error("the data cannot be read in time")]
     TooSlow,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use isopod_app::{Application, Checkpoint, DIRECTORY, RECORD_FILE};
+use isopod_app::{Application, Checkpoint, DIRECTORY, Outcome, RECORD_FILE};
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
 use isopod_transaction::checkpoints::{Worth, by_worth, thinned};
@@ -14,10 +14,13 @@ use crate::{Checkpoints, Error, Result};
 
 /// The part of the disk that all checkpoints may take, unless they are vital.
 const BUDGET_PERCENT: u64 = 25;
-/// They leave this part of the disk free, or this size if that is less. Both are above the limits of
-/// the trash, which has the only copy of its data.
+/// They leave this part of the disk free. It is above the limit of the trash, which has the only copy
+/// of its data.
 const RESERVE_PERCENT: u64 = 15;
-const RESERVE_BYTES_MAX: u64 = 15 << 30;
+/// The same for the checkpoints that have the only copy of some writes.
+const LAST_RESERVE_PERCENT: u64 = 10;
+/// A larger disk needs no larger reserve than one of this size.
+const RESERVE_DISK_BYTES_MAX: u64 = 100 << 30;
 /// On a disk that has less, the vital ones take at most this part of what is free. Erasing so little would not
 /// help production, and a small database should not lose its way back to somebody's videos.
 const REMAINDER_PERCENT: u64 = 10;
@@ -44,7 +47,11 @@ impl Disk {
 
     /// Reports whether checkpoints that take `used_bytes` may take `bytes` more.
     fn has_room(self, used_bytes: u64, bytes: u64) -> bool {
-        let reserve_bytes = (self.size_bytes / 100 * RESERVE_PERCENT).min(RESERVE_BYTES_MAX);
+        self.leaves(RESERVE_PERCENT, used_bytes, bytes)
+    }
+
+    fn leaves(self, reserve_percent: u64, used_bytes: u64, bytes: u64) -> bool {
+        let reserve_bytes = self.size_bytes.min(RESERVE_DISK_BYTES_MAX) / 100 * reserve_percent;
         let keeps_reserve = self.free_bytes >= reserve_bytes.saturating_add(bytes);
         let is_little =
             used_bytes.saturating_add(bytes) < self.free_bytes / 100 * REMAINDER_PERCENT;
@@ -69,6 +76,9 @@ impl Checkpoints {
             self.erase_while(Worth::Vital, "to free the disk", &|kept| {
                 is_short(usage_bytes(kept))
             })?;
+            self.erase_while(Worth::Unique, "to free the disk", &|kept| {
+                !self.would_last(usage_bytes(kept), 0)
+            })?;
         }
         Ok(())
     }
@@ -83,7 +93,18 @@ impl Checkpoints {
 
         let Some(disk) = self.disk() else { return Ok(()) };
         let budget_bytes = disk.size_bytes / 100 * BUDGET_PERCENT;
-        self.erase_while(Worth::Wanted, "for the budget", &|kept| usage_bytes(kept) > budget_bytes)
+        // The vital data of one large application must not cost the others their history.
+        let limit_bytes = budget_bytes + vital_bytes(self.headers()?.0);
+        self.erase_while(Worth::Wanted, "for the budget", &|kept| usage_bytes(kept) > limit_bytes)
+    }
+
+    /// Reports whether the checkpoints with the only copy of some writes stay, if all take `used_bytes`
+    /// and the data grows by `bytes`.
+    pub(crate) fn would_last(&self, used_bytes: u64, bytes: u64) -> bool {
+        self.disk().is_none_or(|disk| {
+            let free_bytes = disk.free_bytes.saturating_sub(bytes);
+            Disk { free_bytes, ..disk }.leaves(LAST_RESERVE_PERCENT, used_bytes, 0)
+        })
     }
 
     /// Returns the space that the checkpoints take, without drafts.
@@ -113,17 +134,12 @@ impl Checkpoints {
 
     /// Reports whether [`Self::make_room`] has a chance, so that nothing is erased in vain.
     pub(crate) fn could_make_room(&self, bytes: u64) -> bool {
-        let (Some(disk), Ok((mut headers, _))) = (self.disk(), self.headers()) else {
-            return false;
-        };
-        let all = checkpoints_of(&headers);
+        let (Some(disk), Ok((headers, _))) = (self.disk(), self.headers()) else { return false };
         let used_bytes = usage_bytes(&headers);
+        let vital_bytes = vital_bytes(headers);
 
-        let vital = Vec::from_iter(by_worth(&all).into_iter().filter(|it| it.0 == Worth::Vital));
-        headers.retain(|header| vital.iter().any(|(_, it)| it.id == header.checkpoint.id));
-        let free_bytes = disk.free_bytes + used_bytes - usage_bytes(&headers);
-        Disk { free_bytes, is_short_of_inodes: false, ..disk }
-            .has_room(usage_bytes(&headers), bytes)
+        let free_bytes = disk.free_bytes + used_bytes - vital_bytes;
+        Disk { free_bytes, is_short_of_inodes: false, ..disk }.has_room(vital_bytes, bytes)
     }
 
     /// Erases checkpoints up to a worth, the least first, while the others are `too_many`.
@@ -163,12 +179,17 @@ impl Checkpoints {
         let record = self.data_root.join(DIRECTORY).join(application).join(RECORD_FILE);
         // No worker goes on from a record that cannot be read.
         let Ok(record) = stored::read::<Application>(&record) else { return false };
-        let Some(data_return) = record.transaction.and_then(|open| open.data_return) else {
-            return false;
+        let last = record.releases.last();
+        let source = match record.transaction.and_then(|open| open.data_return) {
+            Some(data_return) => Some(data_return.checkpoint),
+            // A return that has failed may have left the data half restored.
+            None => {
+                last.filter(|it| it.outcome == Outcome::Failed).and_then(|it| it.data_from.clone())
+            }
         };
 
-        let set_aside = record.releases.last().and_then(|release| release.checkpoint.as_deref());
-        data_return.checkpoint == id || set_aside == Some(id)
+        let set_aside = last.and_then(|release| release.checkpoint.as_deref());
+        source.is_some_and(|source| source == id || set_aside == Some(id))
     }
 
     /// Deletes the directories of drafts and of erasures that were interrupted.
@@ -207,6 +228,14 @@ impl Checkpoints {
 
 fn checkpoints_of(headers: &[Header]) -> Vec<Checkpoint> {
     headers.iter().map(|header| header.checkpoint.clone()).collect()
+}
+
+/// Returns the space of those that give way to no other checkpoint.
+fn vital_bytes(mut headers: Vec<Header>) -> u64 {
+    let all = checkpoints_of(&headers);
+    let vital = Vec::from_iter(by_worth(&all).into_iter().filter(|it| it.0 >= Worth::Vital));
+    headers.retain(|header| vital.iter().any(|(_, it)| it.id == header.checkpoint.id));
+    usage_bytes(&headers)
 }
 
 /// Returns the space that some checkpoints take together. A later one only drops pieces of an earlier

@@ -4,7 +4,9 @@ use std::fs;
 use std::time::Instant;
 
 use isopod_app::CheckpointReason::{Hourly, Manual, SetAside};
-use isopod_app::{Application, Author, CheckpointReason, DataReturn, Transaction};
+use isopod_app::{
+    Application, Author, CheckpointReason, DataReturn, Outcome, Release, Transaction,
+};
 use isopod_base::times::Timestamp;
 use isopod_trash::Origin;
 
@@ -155,7 +157,40 @@ fn the_budget_counts_shared_pieces_once_and_spares_what_is_vital() {
 
     let vital = [2, 3, 4].map(|byte| site.take_new(byte, SetAside));
     site.store.tidy().unwrap();
-    assert_eq!(site.ids(), vital);
+    assert_eq!(site.ids(), [ids, vital.into()].concat());
+
+    let site = Site::new();
+    let ids = [1, 2, 3, 4].map(|byte| site.take_new(byte, Manual));
+    site.store.tidy().unwrap();
+    assert_eq!(site.ids(), ids[1..]);
+}
+
+#[test]
+fn the_only_copy_of_some_writes_outlasts_the_others_and_a_failed_return() {
+    let site = Site::new();
+    let set_aside = site.take_new(1, SetAside);
+    site.take(Hourly).unwrap();
+    site.write("large", 1, 640);
+    site.store.give_way().unwrap();
+    assert_eq!(site.ids(), [&*set_aside]);
+    assert!(matches!(
+        site.store.begin("shop").unwrap().check_lasting(300 << 10),
+        Err(Error::NoRoom)
+    ));
+
+    let failed = Release {
+        outcome: Outcome::Failed,
+        data_from: Some("source".into()),
+        checkpoint: Some(set_aside.clone()),
+        ..Release::default()
+    };
+    let directory = site.root.path().join("apps/shop");
+    fs::create_dir_all(&directory).unwrap();
+    let record = Application { releases: vec![failed], ..Application::new("shop") };
+    stored::write(&directory.join("record.json"), &record).unwrap();
+    site.write("large", 1, 900);
+    site.store.give_way().unwrap();
+    assert_eq!(site.ids(), [set_aside]);
 }
 
 #[test]

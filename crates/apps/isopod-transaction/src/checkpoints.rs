@@ -22,9 +22,11 @@ pub enum Worth {
     Routine,
     /// A release or a person has.
     Wanted,
-    /// It is an application's newest, or undoes its last release, or has the only copy of some writes.
-    /// It gives way to production, and never to another checkpoint.
+    /// It is an application's newest, or undoes its last release. It gives way to production, and
+    /// never to another checkpoint.
     Vital,
+    /// It has the only copy of some writes, and lasts as long as the trash would.
+    Unique,
 }
 
 /// Reports whether an application gets checkpoints. As with the review, a developer's own project
@@ -95,7 +97,7 @@ pub fn thinned(all: &[Checkpoint], now: Timestamp) -> Vec<&Checkpoint> {
 
         let is_kept = match later.worth(checkpoint) {
             _ if age >= WEEK => false,
-            Worth::Vital => true,
+            Worth::Vital | Worth::Unique => true,
             Worth::Wanted if later.of_same_reason < UNTHINNED => true,
             Worth::Wanted | Worth::Routine => periods.insert(period),
         };
@@ -125,8 +127,8 @@ struct Later {
 impl Later {
     fn worth(self, checkpoint: &Checkpoint) -> Worth {
         match checkpoint.reason {
+            CheckpointReason::SetAside => Worth::Unique,
             _ if self.in_all == 0 => Worth::Vital,
-            CheckpointReason::SetAside => Worth::Vital,
             CheckpointReason::Release if self.of_same_reason == 0 => Worth::Vital,
             CheckpointReason::Release | CheckpointReason::Manual => Worth::Wanted,
             CheckpointReason::Hourly => Worth::Routine,
@@ -257,7 +259,7 @@ mod tests {
         all.insert(0, checkpoint("blog", Hourly, 0));
         let ids = |all: Vec<&Checkpoint>| String::from_iter(all.into_iter().map(|it| &*it.id));
 
-        assert_eq!(ids(by_worth(&all).into_iter().map(|(_, it)| it).collect()), "16340257");
+        assert_eq!(ids(by_worth(&all).into_iter().map(|(_, it)| it).collect()), "16340572");
         assert_eq!(ids(thinned(&all, at(6 * 24 * 60))), "6");
         assert_eq!(ids(thinned(&all, at(8 * 24 * 60))), "01234567");
     }

@@ -1,6 +1,8 @@
 //! The checks that choose what a rollback undoes, before it is planned.
 
-use isopod_app::{Application, Checkpoint, Origin, Outcome, Release, ReleaseBackup};
+use isopod_app::{
+    Application, Checkpoint, CheckpointReason, Origin, Outcome, Release, ReleaseBackup,
+};
 
 use crate::Error;
 use crate::checkpoint::command_for;
@@ -67,7 +69,16 @@ pub fn data_source(
     if chosen.is_some_and(has_backup) || !application.is_guarded() {
         return data_target(application, to).map(DataSource::Backup);
     }
-    if let Some(checkpoint) = chosen.and_then(checkpoint_of) {
+    if let Some((release, checkpoint)) = chosen.zip(chosen.and_then(checkpoint_of)) {
+        if let Some(other) = rival(application, checkpoints, release, checkpoint) {
+            let describe =
+                |it: &Checkpoint| format!("{} ({})", command_for(&it.id), it.author.time);
+            return Err(Error::NoEarlierData(format!(
+                "more than one step may have changed the data: choose {} or {}",
+                describe(other),
+                describe(checkpoint)
+            )));
+        }
         return Ok(DataSource::Checkpoint(checkpoint.id.clone()));
     }
 
@@ -86,6 +97,38 @@ pub fn data_source(
             format!("{cause}: choose one from `isopod checkpoints`, for {}", command_for("ID"))
         }
     }))
+}
+
+/// Returns another checkpoint that may be the one from before the damage. Guessing could restore
+/// damaged data, or go back for days.
+fn rival<'a>(
+    application: &Application,
+    checkpoints: &'a [Checkpoint],
+    release: &Release,
+    chosen: &Checkpoint,
+) -> Option<&'a Checkpoint> {
+    let is_of = |checkpoint: &Checkpoint, release: &Release| {
+        release.checkpoint.as_ref() == Some(&checkpoint.id)
+    };
+    let before =
+        application.releases.iter().rev().skip_while(|it| it.number != release.number).skip(1);
+    // The release may be the retry of a failed one, or only change the variables of another.
+    let is_same_deployment =
+        |it: &Release| !release.deployment_id.is_empty() && it.deployment() == release.deployment();
+    let related = before.take_while(|it| {
+        !matches!(it.origin, Origin::Rollback(_))
+            && (it.outcome == Outcome::Failed || is_same_deployment(it))
+    });
+    let earlier = related.filter_map(|it| checkpoints.iter().find(|own| is_of(own, it))).last();
+
+    // An `up` that repeats a release merges with it, and may have run its jobs again.
+    let mut later = checkpoints.iter().skip_while(|it| it.id != chosen.id).skip(1);
+    let is_of_repetition = |it: &&Checkpoint| {
+        it.reason == CheckpointReason::Release
+            && it.release == Some(release.number)
+            && !application.releases.iter().any(|release| is_of(it, release))
+    };
+    earlier.or_else(|| later.find(is_of_repetition))
 }
 
 /// Chooses the backup of `rollback --data`, where there are no checkpoints.
@@ -167,6 +210,38 @@ mod tests {
                 Ok(DataSource::Backup(target)) => assert_eq!(target.backup_id, expected),
                 Err(error) => assert!(error.to_string().starts_with(expected), "{error}"),
             }
+        }
+    }
+
+    #[test]
+    fn a_doubt_about_the_harmful_step_is_left_to_the_user() {
+        for (first, deployment, is_repeated, expected) in [
+            (Outcome::Good, "", false, None),
+            (Outcome::Failed, "", false, Some("1")),
+            (Outcome::Good, "request 1", false, Some("1")),
+            (Outcome::Good, "", true, Some("3")),
+        ] {
+            let release = |number: u64, outcome, deployment: &str| Release {
+                number,
+                outcome,
+                origin: Origin::Up,
+                request_id: format!("request {number}"),
+                deployment_id: deployment.into(),
+                checkpoint: Some(number.to_string()),
+                ..Release::default()
+            };
+            let releases = vec![release(1, first, ""), release(2, Outcome::Good, deployment)];
+            let application = Application { releases, was_sent: true, ..Application::new("shop") };
+            let kept = Vec::from_iter((1..=2 + u64::from(is_repeated)).map(|number| Checkpoint {
+                id: number.to_string(),
+                reason: CheckpointReason::Release,
+                release: Some(number - 1),
+                ..Checkpoint::default()
+            }));
+
+            let other = rival(&application, &kept, &application.releases[1], &kept[1]);
+            assert_eq!(other.map(|it| it.id.as_str()), expected);
+            assert_eq!(data_source(&application, &kept, None).is_err(), expected.is_some());
         }
     }
 

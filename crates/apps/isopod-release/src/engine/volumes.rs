@@ -57,7 +57,14 @@ impl Engine<'_> {
         let mut data = Data::default();
 
         let data_root = resolve(self.data_root)?.unwrap_or_default();
-        for location in application.inventory.data_paths().values() {
+        let locations = application.inventory.data_paths();
+        // A link leads out of the project, and a container can put one at an inner location.
+        let is_own = |path: &&PathBuf| {
+            let is_inner =
+                locations.values().any(|outer| outer != *path && path.starts_with(outer));
+            !is_inner && !path.is_symlink()
+        };
+        for location in locations.values().filter(is_own) {
             let is_data =
                 |path: &PathBuf| (path.is_dir() || path.is_file()) && !data_root.starts_with(path);
             if let Some(path) = resolve(location)?.filter(is_data) {

@@ -18,6 +18,9 @@ use crate::site::EngineSite;
 /// The longest pause. Nobody has asked for an hourly checkpoint, so that gives up sooner.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const HOURLY_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest that a release waits for the data to be read. The hourly checkpoint has no such limit,
+/// and leaves the next release only the changes.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The passes before a pause, each of which reads what has changed during the last.
 const ROUNDS_MAX: u32 = 3;
 /// The pauses that a container which keeps restarting may spoil.
@@ -67,7 +70,8 @@ impl Worker<'_> {
 
     /// Erases the checkpoints that have some of these volumes, for `down --volumes --now`.
     pub(super) fn erase_checkpoints_of(&self, is_deleted: impl Fn(&String) -> bool) -> Result<()> {
-        for checkpoint in self.checkpoints().of_application(self.engine.name)? {
+        // An hourly checkpoint under way holds the newest, and then none is erased in vain.
+        for checkpoint in self.checkpoints().of_application(self.engine.name)?.into_iter().rev() {
             if checkpoint.data.iter().any(&is_deleted) {
                 self.checkpoints().erase(self.engine.name, &checkpoint.id)?;
             }
@@ -117,13 +121,21 @@ impl Worker<'_> {
         draft: Option<Draft>,
     ) -> Result<Capture> {
         let mut data = self.engine.data_of(application).await?;
-        if let Some(id) = order.covering {
-            self.add_targets(id, &mut data).await?;
-        }
+        let growth_bytes = match order.covering {
+            Some(id) => self.add_targets(id, &mut data).await?,
+            None => 0,
+        };
         let (mut draft, rounds) = match draft {
             Some(draft) => (draft, 1),
             None => (self.checkpoints().begin(self.engine.name)?, ROUNDS_MAX),
         };
+        let began = Instant::now();
+        if order.reason == CheckpointReason::Release {
+            draft.deadline = Some(began + RELEASE_WAIT_MAX);
+            if draft.is_first() && !data.names().is_empty() {
+                self.peer.note("Checkpoint  Copying the data");
+            }
+        }
         draft.catch_up(&data.items, rounds)?;
         if is_needless(application, order, &data, &draft) {
             return Ok(Capture::Needless);
@@ -135,8 +147,13 @@ impl Worker<'_> {
         let state = State::<Model>::read(&EngineSite::new(self), application).await?;
         let draft = match order.reason {
             CheckpointReason::SetAside => {
+                draft.check_lasting(growth_bytes)?;
                 self.stop_writers().await?;
                 draft.freeze(&data.items, None).map(|()| draft)?
+            }
+            // The pause would be in vain.
+            CheckpointReason::Hourly if began.elapsed() > PAUSE_MAX => {
+                return Err(isopod_checkpoint::Error::TooSlow.into());
             }
             CheckpointReason::Hourly => self.freeze(draft, &data.items, HOURLY_PAUSE_MAX).await?,
             CheckpointReason::Release | CheckpointReason::Manual => {

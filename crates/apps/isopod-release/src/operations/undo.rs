@@ -111,17 +111,21 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Adds the places that a return to a checkpoint would write to.
-    pub(super) async fn add_targets(&self, id: &str, data: &mut Data) -> Result<()> {
+    /// Adds the places that a return to a checkpoint would write to. Returns the space that it needs.
+    pub(super) async fn add_targets(&self, id: &str, data: &mut Data) -> Result<u64> {
         let checkpoint = self.checkpoints().open(self.engine.name, id)?;
+        let mut needed_bytes = 0;
         for item in data_items(&checkpoint) {
-            if let Fate::Restore(Some(path)) = self.fate(item).await?
+            let Fate::Restore(target) = self.fate(item).await? else { continue };
+            needed_bytes +=
+                checkpoint.compare(item, target.as_ref().unwrap_or(&item.path))?.needed_bytes;
+            if let Some(path) = target
                 && resolve(&path)?.is_some()
             {
                 data.add(Item { origin: item.origin.clone(), path });
             }
         }
-        Ok(())
+        Ok(needed_bytes)
     }
 
     /// Returns the plan for people. Fails if it cannot be carried out, or has a loss that is not accepted.
