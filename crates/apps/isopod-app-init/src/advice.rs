@@ -233,6 +233,7 @@ impl ServiceAdvice<'_> {
 
         // Only servers get a restart policy, which would repeat a one-off task for ever.
         let listens = is_front
+            || service.extension.contains_key("domain")
             || service.ports.is_some()
             || service.expose.is_some()
             || service.health_check().is_some();

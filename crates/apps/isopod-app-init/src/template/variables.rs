@@ -103,6 +103,15 @@ impl Template {
                 text += &format!("{name}=\n");
             }
         }
+
+        let empty_secret = pattern(r"(?m)^(\w*(?:PASSWORD|SECRET)\w*)=$");
+        let empty = Vec::from_iter(empty_secret.captures_iter(&text).map(|it| it[1].to_owned()));
+        if !empty.is_empty() {
+            self.notes.push(format!(
+                "store those that you need, or they stay empty: {}",
+                empty.join(", ")
+            ));
+        }
         Ok(text)
     }
 

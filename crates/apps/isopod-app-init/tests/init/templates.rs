@@ -17,7 +17,7 @@ services:
       - KEY=$SERVICE_HEX_64_KEY
       - JWT=$SERVICE_PASSWORD_JWT
       - ANON=$SERVICE_SUPABASEANON_KEY
-      - MAIL=${MAIL_HOST}
+      - MAIL=${MAIL_PASSWORD}
       - PLAYERS=${PLAYERS:?16}
   wiki:
     image: wiki
@@ -41,11 +41,11 @@ services:
   app:
     image: app
     env_file: .env
-    ports: [8000, "${PORT:-9000}"]
     networks: [dokploy-network]
     volumes: ["../files/conf:/etc/app:ro", "../files/uploads:/uploads"]
   db:
     image: db
+    ports: [8000, "${PORT:-9000}"]
     environment: [PASSWORD, "SITE=http://${HOST}"]
 networks:
   dokploy-network: {external: true}
@@ -114,6 +114,7 @@ fn coolify() {
         &shown,
         &[
             "point api.a.test",
+            "stay empty: MAIL_PASSWORD\n",
             "wiki: opens port 2222",
             "!opens port 3000",
             "--password <secrets.env",
@@ -164,6 +165,7 @@ fn dokploy() {
     assert_eq!(project.name, "shop");
 
     let app = &project.services["app"];
+    assert_eq!(app.text("restart"), Some("unless-stopped"));
     assert_eq!(app.text("x-isopod.routes.route2.domain"), Some("admin.a.test"));
     let password = &secrets["SECRET_PASSWORD"];
     assert_eq!(password.len(), 24);
