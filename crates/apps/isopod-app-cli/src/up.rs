@@ -15,6 +15,7 @@ use isopod_app_commands::flags::{
     is_cluster_requested, lookup, parse_scale,
 };
 use isopod_app_commands::lifecycle;
+use isopod_app_commands::passwords::Wanted;
 use isopod_app_server::Releaser;
 use isopod_app_service::{ensure_same_variables, logins};
 use isopod_client::api::apps::{self, Application, Commit, Place, StoredVariables};
@@ -289,6 +290,10 @@ pub(super) async fn deploy(
     mode: Mode,
     origin: Origin<'_>,
 ) -> Result<i32> {
+    // The sender of an upload has seen to that, and so have the checks of a limited key.
+    if mode == Mode::Release && origin.upload().is_none() && origin.checked_variables().is_none() {
+        generate_passwords(&session, &flags, None).await?;
+    }
     if !is_cluster_requested(&flags)? {
         return run(session, flags, mode, origin).await;
     }
@@ -301,6 +306,17 @@ pub(super) async fn deploy(
     }
     let request = UpRequest::new(address, &flags, origin.provenance())?;
     run_on_cluster(session, flags, request, origin).await
+}
+
+/// Has the server make the passwords that a project asks for. No file outside `root` is read.
+pub(super) async fn generate_passwords(
+    session: &Session,
+    flags: &Parsed,
+    root: Option<&Path>,
+) -> Result<()> {
+    let Some(wanted) = Wanted::of(&lookup(flags, &flags.operands), root) else { return Ok(()) };
+    let site = site::open(session, flags, &wanted.application)?;
+    Box::pin(wanted.generate(&site)).await
 }
 
 async fn run_on_cluster(

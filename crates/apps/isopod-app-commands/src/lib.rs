@@ -14,6 +14,7 @@ pub mod flags;
 pub mod jobs;
 pub mod lifecycle;
 pub mod named_files;
+pub mod passwords;
 pub mod releases;
 pub mod rollback;
 pub mod servers;

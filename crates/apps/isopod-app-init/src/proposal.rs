@@ -112,11 +112,8 @@ impl Proposal {
         self.notes.extend(override_notes(self.draft.directory(), absorbed));
         self.is_incomplete = !refused.is_empty();
 
-        match load(path, &self.draft.text).and_then(|project| project.generated_variables()) {
-            Ok(names) => {
-                self.preparations.extend(names.iter().map(|it| format!("{STORE} --generate {it}")));
-            }
-            Err(error) => self.notes.push(format!("correct {}", isopod_base::chain(&error))),
+        if let Err(error) = load(path, &self.draft.text).and_then(|it| it.generated_variables()) {
+            self.notes.push(format!("correct {}", isopod_base::chain(&error)));
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use isopod_app_commands::flags::{
     wait_timeout_s,
 };
 use isopod_app_commands::named_files::{self, Recalled};
+use isopod_app_commands::passwords::Wanted;
 use isopod_app_commands::{Backend, Site};
 use isopod_base::units::human_size;
 use isopod_command::output::stderr;
@@ -80,7 +81,11 @@ async fn run(host: Host, flags: Parsed) -> Result<i32> {
 
     let selection = select(&flags, &flags.operands)?;
     let site = Site::new(Api::new(host, &flags)?, &flags, &selection.name);
-    let loaded = load(&site, &lookup_with_last_files(&site, selection).await?).await?;
+    let lookup = lookup_with_last_files(&site, selection).await?;
+    if let Some(wanted) = Wanted::of(&lookup, None) {
+        wanted.generate(&site).await?;
+    }
+    let loaded = load(&site, &lookup).await?;
     let parcel = Parcel::of(&loaded)?;
 
     let api = &site.backend;

@@ -297,6 +297,7 @@ async fn enter(
 
     if deployment.preview.is_some() || is_limited() {
         // The checks must see the values that the release will get.
+        up::generate_passwords(session, &flags, Some(tree)).await?;
         Box::pin(cluster::refresh_variables(session, &flags, &source.name)).await?;
         confine(session, deployment, tree, words, flags).await
     } else {

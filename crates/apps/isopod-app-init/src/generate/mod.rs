@@ -246,7 +246,7 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     let is_local =
         |name: &&String| pattern(&format!(r"(?m)^(?:export )?{name}=\S")).is_match(&local);
     for name in facts.passwords.iter().filter(is_local) {
-        notes.push(format!("production gets {name} from .env until you have generated it"));
+        notes.push(format!("production gets {name} from .env, unless you first run `isopod env set --generate {name}`"));
     }
 
     let origin = if is_own { UNKNOWN.name } else { language.name }.to_owned();

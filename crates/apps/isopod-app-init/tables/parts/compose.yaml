@@ -77,7 +77,7 @@ volumes:
 {{end}}
 {{if .passwords}}
 
-# Passwords for the server to make: `isopod env set --no-release --generate NAME`.
+# The server makes these passwords at the first deployment, and keeps them.
 x-isopod:
   generate:
 {{range .passwords}}

@@ -143,8 +143,8 @@ fn django() {
             "pip install whitenoise gunicorn",
             "libpq5",
             "start-first",
-            "--generate DJANGO_SECRET_KEY",
-            "--generate POSTGRES_PASSWORD",
+            "- DJANGO_SECRET_KEY",
+            "- POSTGRES_PASSWORD",
         ],
     );
     let project =

@@ -40,12 +40,14 @@ printf 'FROM demo\nARG MARK\nCOPY . /app\nRUN echo "built $MARK"\n' >web/Dockerf
 printf '#!/bin/sh\necho "one $GREETING $KEY" | tee /tmp/page\nexec sleep 9999\n' >web/start
 chmod +x web/start
 cat >compose.yaml <<'YAML'
+x-isopod: {generate: [SECRET]}
 x-box: &box {init: true, stop_grace_period: 1s, restart: unless-stopped}
 services:
   db:
     <<: *box
     image: demo
     command: sh -c 'echo started >>/data/rows; exec sleep 9999'
+    environment: {SECRET: "${SECRET:?}"}
     volumes: ["./data:/data"]
   web:
     <<: *box
@@ -64,13 +66,13 @@ fi
 
 # A variable that only the server has lets the project load. Nothing of the laptop's data arrives.
 export MARK=marked
-fails 'store it' client up
+fails 'store it' client up "${first[@]}"
 echo first-key | client env set KEY
 says 'built marked' client up "${first[@]}"
 grep -q '^Sent [0-9.]*k\?B' said
 is 'one hello first-key' inside web 'cat /tmp/page'
 is page inside web 'test ! -e /site/.env && cat /site/index'
-is started inside db 'cat /data/rows'
+is started inside db 'test ${#SECRET} -gt 16 && cat /data/rows'
 is started cat /var/lib/isopod-data/shop/data/rows
 is '' find /var/lib/isopod/uploads-v1/shop -path '*/files*'
 
