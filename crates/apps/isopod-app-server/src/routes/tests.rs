@@ -148,6 +148,8 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"take_checkpoint": {}}}), true, true),
         (json!({"change": {"erase_checkpoint": {"id": "0"}}}), false, false),
         (json!({"change": {"down": {}}, "application": "shop--fix"}), true, true),
+        (json!({"change": {"down": {"images": "all"}}, "application": "shop--fix"}), false, false),
+        (json!({"change": {"up": {}}, "application": "shop--fix"}), false, false),
         (json!({"change": "cancel", "application": "shopping"}), false, false),
         (json!({"change": "cancel", "scope": {"namespace": "bank"}}), false, false),
         (json!({"change": "cancel", "scope": {"kubeconfig": "/tmp/a"}}), false, false),
@@ -157,7 +159,8 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         let parsed: Request = serde_json::from_value(whole).unwrap();
 
         for (is_confined, expected) in [(false, unconfined), (true, confined)] {
-            let caller = Caller { role: Role::Deployer(vec!["shop".into()]), is_confined };
+            let caller =
+                Caller { role: Role::Deployer(vec!["shop".into()]), is_confined, name: None };
             let is_allowed = authorize(&caller, Access::Change(&parsed)).is_ok();
             assert_eq!(is_allowed, expected, "{request}, confined: {is_confined}");
         }

@@ -56,7 +56,11 @@ is $'web-1  | started one\nweb-1  | started two' server compose -p shop logs --h
 is '' server compose -p shop logs --history --since 0s
 
 # A preview has its own domain, variables and volume, and goes with its branch.
-git checkout -qb fix && echo three >page && commit three && git push server fix
+git checkout -qb fix && echo three >page && echo 'x-isopod: {generate: [TOKEN]}' >>compose.yaml
+commit three && git push server fix
+server env ls -p shop --previews | grep TOKEN
+server env unset -p shop --previews TOKEN
+git checkout -q main compose.yaml && commit plain
 is three visit fix.preview.shop.test page
 is preview visit fix.preview.shop.test key
 fails 404 visit fix.preview.shop.test data/row
