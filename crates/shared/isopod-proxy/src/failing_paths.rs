@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn the_pages_of_one_kind_count_together() {
         type Path = fn(u8) -> String;
-        let cases: [(Path, &str); 4] = [
+        let cases: [(Path, &str); 5] = [
             (|it| format!("/v1/orders/{it}/pay/"), "GET /v1/orders/*/pay"),
             (|it| format!("/reset/c0ffee-{it}"), "GET /reset/*"),
             (|_| "/leave/a@b.test".to_owned(), "GET /leave/*"),
