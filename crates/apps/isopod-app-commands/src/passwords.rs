@@ -37,14 +37,14 @@ impl Wanted {
 
     /// Has the server make those that it does not store yet. All previews share theirs.
     pub async fn generate(mut self, site: &Site<'_, impl Backend>) -> Result<()> {
-        let parent = parent_of(&site.name);
-        let (owner, previews) = (parent.unwrap_or(&site.name), parent.is_some());
-        let stored = site.backend.variables(owner, previews).await?;
-        self.names.retain(|name| stored.iter().all(|it| it.name != *name));
+        let stored = site.variable_names().await?;
+        self.names.retain(|name| !stored.contains(name));
         if self.names.is_empty() || site.flags.on("dry-run") {
             return Ok(());
         }
 
+        let parent = parent_of(&site.name);
+        let (owner, previews) = (parent.unwrap_or(&site.name), parent.is_some());
         let terms = SetVariables {
             generate: self.names,
             previews,

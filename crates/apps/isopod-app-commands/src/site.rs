@@ -63,6 +63,13 @@ impl<'a, B: Backend> Site<'a, B> {
         self.backend.app(&self.name).await
     }
 
+    /// Returns the names of the variables that it gets. A preview gets those for its application's previews.
+    pub async fn variable_names(&self) -> Result<Vec<String>> {
+        let parent = isopod_app::parent_of(&self.name);
+        let all = self.backend.variables(parent.unwrap_or(&self.name), parent.is_some()).await?;
+        Ok(all.into_iter().map(|variable| variable.name).collect())
+    }
+
     /// Returns the request for a change, which is a dry run if the flags say so.
     pub fn request(&self, change: Change) -> Request {
         Request {

@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use isopod_app_api::Change;
 use isopod_app_api::upload::Up;
 use isopod_app_checkout::{Loaded, Parcel};
+use isopod_app_commands::Site;
 use isopod_app_commands::console::progress;
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN, IMAGE_FLAGS,
@@ -14,7 +15,6 @@ use isopod_app_commands::flags::{
 };
 use isopod_app_commands::named_files::{self, Recalled};
 use isopod_app_commands::passwords::Wanted;
-use isopod_app_commands::{Backend, Site};
 use isopod_base::units::human_size;
 use isopod_command::output::stderr;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
@@ -126,20 +126,16 @@ async fn lookup_with_last_files(
 
 /// Loads the project. The names of the stored variables cost a round trip, so they come second.
 async fn load(site: &Site<'_, Api>, lookup: &ProjectLookup) -> Result<Loaded> {
-    let stored = async || -> Result<Vec<String>> {
-        let variables = site.backend.variables(&site.name, false).await?;
-        Ok(variables.into_iter().map(|variable| variable.name).collect())
-    };
     let loaded = match Loaded::new(lookup, &[]) {
         Ok(loaded) => loaded,
-        Err(_) => Loaded::new(lookup, &stored().await?)?,
+        Err(_) => Loaded::new(lookup, &site.variable_names().await?)?,
     };
 
     for path in loaded.variable_optional_files() {
         let is_used = |name: &String| {
             path.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
         };
-        if let Some(name) = stored().await?.into_iter().find(is_used) {
+        if let Some(name) = site.variable_names().await?.into_iter().find(is_used) {
             bail!(
                 "the stored variable {name} chooses the optional file {path}, so it cannot be sent: name the file"
             );

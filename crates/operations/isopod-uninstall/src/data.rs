@@ -40,7 +40,7 @@ const EXEC_ROOT: [&str; 17] = [
     EXEC_ROOT_OWNER,
 ];
 /// The entries that isopod creates in a data root.
-const DATA_ROOT: [&str; 30] = [
+const DATA_ROOT: [&str; 31] = [
     "alerts",
     "applications",
     "apps",
@@ -67,6 +67,7 @@ const DATA_ROOT: [&str; 30] = [
     "site",
     "swarm",
     "trash",
+    "uploads-v1",
     "volumes",
     "image-holds",
     "journal",

@@ -14,7 +14,7 @@ fn adding_a_database_later_gives_the_same_services_as_adding_it_at_once() {
         later.init("--write").unwrap();
         assert_has(
             &later.init(&format!("--add {name} --write")).unwrap(),
-            &["_PASSWORD\n  isopod up"],
+            &["_PASSWORD\n\n# Left to you"],
         );
 
         let services = |directory: &Directory| {

@@ -37,6 +37,10 @@ impl Fake {
         }
     }
 
+    fn last_checkpoint(&self) -> Option<usize> {
+        self.record.releases.last()?.checkpoint.as_ref()?.parse().ok()
+    }
+
     fn take_hourly(&mut self) {
         let order =
             Order { reason: CheckpointReason::Hourly, author: &Author::default(), covering: None };
@@ -91,7 +95,8 @@ fn a_repeated_up_keeps_the_way_back() {
     let mut fake = on_server();
     fake.up(HARMFUL);
     assert_eq!(fake.up(HARMFUL).message().unwrap(), "Release 2  Unchanged");
-    assert_eq!(fake.checkpoints[fake.default_checkpoint().unwrap()].rows, [0]);
+    assert_eq!(fake.checkpoints[fake.last_checkpoint().unwrap()].rows, [0]);
+    assert_eq!(fake.default_checkpoint(), None, "either run of the job may be the harmful one");
 }
 
 #[test]
@@ -203,8 +208,12 @@ impl History {
             );
             return "";
         }
-        let way_back =
-            self.fake.default_checkpoint().map(|index| &self.fake.checkpoints[index].rows);
+        let own = self.fake.last_checkpoint();
+        let is_ambiguous = self.fake.record.releases[length - 1].outcome == Outcome::Failed;
+        let default = self.fake.default_checkpoint();
+        assert!(default == own || (is_ambiguous && default.is_none()), "{context}");
+
+        let way_back = own.map(|index| &self.fake.checkpoints[index].rows);
         assert_eq!(way_back, (!self.fake.is_disk_full).then_some(&rows), "{context}");
         "released"
     }

@@ -143,13 +143,16 @@ git checkout -q compose.yaml
 fails 'does not cover blog' limited up -p blog
 fails 'only an admin' limited down --accept stop
 fails 'only an admin' limited up --acme-server letsencrypt
-fails 'only an admin' limited up -p shop--preview
+KEY=any fails 'only an admin' limited up -p shop--preview
 fails 'only an admin' limited down -p shop--preview --rmi all
 fails 'this is a limited key' isopod --host ssh://ci@server.test ps
 
 if [ "$RUNTIME" = cluster ]; then
     fails 'only an admin may use --dry-run' limited up --dry-run
-    exit 0
+    # The pods' cgroups would stay.
+    isopod uninstall --purge --yes
+    test ! -e /var/lib/isopod
+    exit
 fi
 says 'nothing to change' client up --dry-run --no-build
 fails '--accept stop:shop' client down
