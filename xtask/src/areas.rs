@@ -47,7 +47,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
-    ("apps", &["isopod-restic"]),
+    ("apps", &["isopod-backup", "isopod-restic"]),
     // A server asks systemd whether the whole machine is shutting down.
     ("commands", &["isopod-cgroups"]),
     // The base image has one binary for its shell and its package manager.
@@ -75,7 +75,18 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-trash",
         ],
     ),
-    ("dashboard", &["isopod-client", "isopod-compose-executor", "isopod-kube-client"]),
+    (
+        "dashboard",
+        &[
+            "isopod-app-api",
+            "isopod-app-checkout",
+            "isopod-app-client",
+            "isopod-client",
+            "isopod-compose-executor",
+            "isopod-compose-files",
+            "isopod-kube-client",
+        ],
+    ),
     ("infra", &["isopod-client", "isopod-etcd-client", "isopod-kube-client"]),
     (
         "cluster",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::upload::Up;
-use crate::{CheckpointId, TakeCheckpoint};
+use crate::{CheckpointId, Restore, TakeCheckpoint};
 
 /// A change of one application.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -88,6 +88,10 @@ pub enum Change {
     Restart(Restart),
     /// Removes services.
     Down(Down),
+    /// Saves the application in the server's backup repository.
+    Backup,
+    /// Returns to a backup, with its data, its release and its variables.
+    Restore(Restore),
     /// Runs a scheduled service now.
     RunJob(RunJob),
     /// Brings back an entry of the trash, and starts its release.
@@ -269,7 +273,7 @@ impl Request {
 
 impl Change {
     /// The names of the kinds.
-    pub const KINDS: [&str; 15] = [
+    pub const KINDS: &[&str] = &[
         "up",
         "deploy",
         "rollback",
@@ -279,6 +283,8 @@ impl Change {
         "stop",
         "restart",
         "down",
+        "backup",
+        "restore",
         "run_job",
         "undelete",
         "erase",
@@ -300,6 +306,8 @@ impl Change {
             Self::Stop(_) => "compose stop",
             Self::Restart(_) => "compose restart",
             Self::Down(_) => "down",
+            Self::Backup => "backup",
+            Self::Restore(_) => "restore",
             Self::RunJob(_) => "jobs run",
             Self::Undelete(_) => "trash restore",
             Self::Erase(_) => "trash erase",
@@ -320,6 +328,8 @@ impl Change {
             | Self::Deploy(_)
             | Self::SetVariables(_)
             | Self::Scale(_)
+            | Self::Backup
+            | Self::Restore(_)
             | Self::RunJob(_)
             | Self::Undelete(_)
             | Self::Erase(_)

@@ -12,14 +12,17 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
+mod backup;
 mod caller;
 mod change;
 mod checkpoint;
 mod event;
+mod health;
 mod problem;
 mod reads;
 pub mod upload;
 
+pub use backup::{BackupSummary, Restore};
 pub use caller::{CALLER_HEADER, Caller, Role};
 pub use change::{
     Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
@@ -27,9 +30,11 @@ pub use change::{
 };
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
+pub use health::{AppHealth, HealthFault, HealthState};
 pub use problem::{Code, Problem};
 pub use reads::{
-    App, AppList, AppSummary, Info, Limits, Output, TrashEntry, TrashList, VariableSummary,
+    App, AppList, AppSummary, ComposeFile, Info, Limits, Output, TrashEntry, TrashList,
+    VariableSummary,
 };
 
 /// The header of every answer, with the server's version. An engine without the API lacks it.

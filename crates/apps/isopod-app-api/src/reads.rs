@@ -103,6 +103,15 @@ pub struct Output {
     pub text: String,
 }
 
+/// A compose file of the release that runs, before interpolation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ComposeFile {
+    /// Its path, from the project's directory.
+    pub path: String,
+    /// Its text.
+    pub text: String,
+}
+
 /// The trash of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TrashList {

@@ -26,8 +26,8 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use isopod_app_api::{
-    App, AppList, CALLER_HEADER, Caller, CheckpointList, Code, Output, Problem, Scope, TrashList,
-    VERSION_HEADER, VariableSummary, WARNING_HEADER,
+    App, AppList, BackupSummary, CALLER_HEADER, Caller, CheckpointList, Code, Output, Problem,
+    Scope, TrashList, VERSION_HEADER, VariableSummary, WARNING_HEADER,
 };
 use isopod_base::percent;
 use isopod_compose::jobs::JobHistory;
@@ -129,6 +129,11 @@ impl<'a> Client<'a> {
     /// Lists an application's checkpoints.
     pub async fn checkpoints(&self, name: &str, scope: &Scope) -> Result<CheckpointList, Error> {
         self.get(&path(name, "/checkpoints", scope)).await
+    }
+
+    /// Lists the backups of an application in the server's repository.
+    pub async fn backups(&self, name: &str) -> Result<Vec<BackupSummary>, Error> {
+        self.get(&path(name, "/backups", &Scope::default())).await
     }
 
     /// Lists the trash.

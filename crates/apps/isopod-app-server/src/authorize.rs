@@ -91,7 +91,9 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         // Another application may use the same image.
         Change::Down(terms) if terms.images.is_some() => return Level::Admin,
         Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Level::Admin,
+        Change::Restore(_) => return Level::Admin,
         Change::Rollback(_)
+        | Change::Backup
         | Change::Scale(_)
         | Change::Start(_)
         | Change::Stop(_)

@@ -27,6 +27,8 @@ use crate::uploads;
 const REVISION_DIGITS: usize = 16;
 const PASSWORD_DIGITS: usize = 32;
 
+const NO_BACKUPS: &str = "only a site's own server makes backups and restores";
+
 /// Fails if a request is malformed, whatever the application's state.
 pub fn check(request: &Request) -> Result<(), Problem> {
     let invalid = |message: String| Err(Problem::new(Code::Invalid, message));
@@ -34,8 +36,11 @@ pub fn check(request: &Request) -> Result<(), Problem> {
 
     let (has_dry_run, has_checkout) = match &request.change {
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),
-        Change::Up(_) | Change::Deploy(_) | Change::Rollback(_) => (true, false),
+        Change::Up(_) | Change::Deploy(_) | Change::Rollback(_) | Change::Restore(_) => {
+            (true, false)
+        }
         Change::SetVariables(_)
+        | Change::Backup
         | Change::Scale(_)
         | Change::RunJob(_)
         | Change::Undelete(_)
@@ -68,6 +73,24 @@ pub fn check(request: &Request) -> Result<(), Problem> {
                     "a variable cannot hold a NUL byte: encode it, as with base64".into(),
                 );
             }
+        }
+        Change::Backup | Change::Restore(_)
+            if request.scope.kubeconfig.is_some() || request.scope.context.is_some() =>
+        {
+            return invalid("a server's backups are of its own cluster: name no other".to_owned());
+        }
+        Change::Restore(_)
+            if request.scope.namespace.is_some() || request.scope.existing.is_some() =>
+        {
+            return invalid(
+                "a restore takes its namespace from the backup, and no other scope than cluster"
+                    .into(),
+            );
+        }
+        Change::Restore(terms)
+            if terms.backup.len() < 8 || !terms.backup.bytes().all(|it| it.is_ascii_hexdigit()) =>
+        {
+            return invalid("name the backup by at least 8 digits of its ID".to_owned());
         }
         Change::Scale(terms) if terms.replicas.is_empty() => {
             return invalid("name a service in replicas".to_owned());
@@ -108,6 +131,8 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
         // The trash and the checkpoints are the engine's, wherever the application runs now.
         Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Ok(None),
         Change::Rollback(_)
+        | Change::Backup
+        | Change::Restore(_)
         | Change::Start(_)
         | Change::Stop(_)
         | Change::Restart(_)

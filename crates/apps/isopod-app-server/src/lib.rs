@@ -10,6 +10,7 @@
 //! a cluster that has no site, such as dockerd or another Kubernetes.
 
 mod authorize;
+mod backups;
 pub mod changes;
 pub mod checkpoints;
 mod operations;
@@ -43,6 +44,10 @@ struct Machine {
     data_root: PathBuf,
     /// Whether it is the system's engine. Any other says nothing about the machine's cluster.
     is_system: bool,
+    /// Whether the server belongs to one user's dashboard, and not to an engine. It then has no data
+    /// root, and changes only that user's cluster, or an engine that keeps no records.
+    #[serde(default)]
+    is_private: bool,
 }
 
 /// Describes an error for a client.

@@ -34,6 +34,10 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::variables))
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
+        .routes(routes!(apps::source))
+        .routes(routes!(apps::backups))
+        .routes(routes!(apps::health))
+        .routes(routes!(operations::operations))
         .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
@@ -54,7 +58,7 @@ async fn info(Sender(caller): Sender) -> Answer<Json<Info>> {
     authorize(&caller, Access::Site(&Scope::default()))?;
     Ok(Json(Info {
         version: isopod_base::version::current().to_owned(),
-        changes: Change::KINDS.map(str::to_owned).into(),
+        changes: Change::KINDS.iter().copied().map(str::to_owned).collect(),
         role: caller.role,
         limits: LIMITS,
     }))

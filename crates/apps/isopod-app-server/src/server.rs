@@ -15,7 +15,7 @@ use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
-use crate::{Machine, checkpoints, routes, uploads};
+use crate::{Machine, backups, checkpoints, routes, uploads};
 
 const CONNECTIONS_MAX: usize = 1024;
 /// Each read has a thread.
@@ -37,11 +37,12 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
 
 fn run(arguments: &[OsString]) -> Result<()> {
     let machine = match arguments {
-        [_, data_root] => Machine { data_root: data_root.into(), is_system: false },
+        [_, flag] if flag == "--private" => Machine { is_private: true, ..Machine::default() },
+        [_, data_root] => Machine { data_root: data_root.into(), ..Machine::default() },
         [_, data_root, flag] if flag == "--system" => {
-            Machine { data_root: data_root.into(), is_system: true }
+            Machine { data_root: data_root.into(), is_system: true, is_private: false }
         }
-        _ => bail!("expected DATA_ROOT [--system]"),
+        _ => bail!("expected DATA_ROOT [--system], or --private"),
     };
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(READS_MAX).thread_stack_size(STACK_BYTES);
@@ -53,12 +54,6 @@ fn run(arguments: &[OsString]) -> Result<()> {
 }
 
 async fn serve(machine: Machine) -> Result<()> {
-    let data_root = machine.data_root.clone();
-    std::thread::Builder::new().spawn(move || tidy_trash(&data_root))?;
-
-    let uploads_root = machine.data_root.clone();
-    std::thread::Builder::new().spawn(move || tidy_uploads(&uploads_root))?;
-
     let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
     let queue = Arc::new(queue.context("cannot read the operations")?);
     match std::fs::remove_file(SITE_SOCKET) {
@@ -68,6 +63,9 @@ async fn serve(machine: Machine) -> Result<()> {
     let listener = UnixListener::bind(SITE_SOCKET).context("cannot listen")?;
     std::io::stdout().write_all(b"\n").context("cannot tell the engine")?;
 
+    if !queue.machine.is_private {
+        backups::resume(&queue);
+    }
     for (stored, header) in queue.unfinished() {
         tokio::spawn(Arc::clone(&queue).attend(stored, header));
     }
@@ -77,13 +75,28 @@ async fn serve(machine: Machine) -> Result<()> {
         Http::new().serve(stream, move |request| routes::answer(router.clone(), request))
     });
 
+    let upkeep = async {
+        match queue.machine.is_private {
+            true => std::future::pending().await,
+            false => keep_up(Arc::clone(&queue)).await,
+        }
+    };
     let (mut input, mut sink) = (tokio::io::stdin(), tokio::io::sink());
     tokio::select! {
         never = serving => match never {},
-        never = checkpoints::attend(queue) => match never {},
+        failed = upkeep => failed,
         // A failure to read ends the input as well.
         _ = tokio::io::copy(&mut input, &mut sink) => Ok(()),
     }
+}
+
+/// Does the work that an engine's data needs in time. It returns only if that cannot begin.
+async fn keep_up(queue: Arc<Queue>) -> Result<()> {
+    for tidy in [tidy_trash, tidy_uploads] {
+        let data_root = queue.machine.data_root.clone();
+        std::thread::Builder::new().spawn(move || tidy(&data_root))?;
+    }
+    match checkpoints::attend(queue).await {}
 }
 
 /// Erases the entries of the trash in time. A lasting failure is logged once.

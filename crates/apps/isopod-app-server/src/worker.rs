@@ -2,6 +2,7 @@
 //!
 //! A worker that ends without a verdict was interrupted, and the server starts another.
 
+mod backups;
 mod capture;
 pub(crate) mod up;
 
@@ -17,8 +18,10 @@ use isopod_app_cluster::console::{self, Channel, Console};
 use isopod_app_service::Requester;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
+use isopod_client::api::apps::Lookup;
 use isopod_command::output::{ago, sanitize};
 use isopod_compose::jobs::Run;
+use isopod_compose_executor::Reporter;
 use isopod_daemon::log;
 use isopod_release::{Audience, Directories};
 use tracing::Instrument;
@@ -142,7 +145,8 @@ impl Worker {
             None => {}
         }
         // The next engine finishes an open release, so its loss must not be reported as a failure.
-        ensure!(Directories::engine().version().await.is_ok(), "the engine has stopped");
+        let has_engine = Directories::engine().version().await.is_ok();
+        ensure!(has_engine || self.header.machine.is_private, "the engine has stopped");
         Ok(problem_of(&error).into())
     }
 
@@ -175,7 +179,13 @@ impl Worker {
         let engine = Directories::engine();
         let search = Search::of(machine, &engine, &request.scope)?;
         if let Change::Up(terms) = &request.change {
+            ensure!(!machine.is_private, "only isopod's engine takes uploaded files");
             return Box::pin(self.up(terms, &search, requester)).await;
+        }
+
+        // A backup may have the application in another place than the one where it runs now.
+        if let Change::Restore(terms) = &request.change {
+            return self.restore(terms, requester).await.map(|()| Verdict::default());
         }
 
         let found = match changes::locate(&search, request).await {
@@ -184,6 +194,11 @@ impl Worker {
             }
             found => found?,
         };
+        if matches!(request.change, Change::Backup) {
+            let place = found.map_or(Place::Engine, |found| found.deployed.place());
+            self.back_up(&place).await?;
+            return Ok(Verdict { place: Some(place), ..Verdict::default() });
+        }
         if let Some(found) = found {
             return Ok(changes::on_cluster(&found, request, &self.header.caller).await);
         }
@@ -194,10 +209,25 @@ impl Worker {
 
     async fn on_engine(&self, request: &Request, requester: Requester) -> Result<Option<Run>> {
         let Header { machine, caller, .. } = &self.header;
+        if machine.is_private {
+            return self.without_record(request).await.map(|()| None);
+        }
         let run_directory = std::env::current_dir().context("find the run-time directory")?;
         let directories =
             Directories { data_root: &machine.data_root, run_directory: &run_directory };
         changes::on_engine(directories, request, caller, requester, self).await
+    }
+
+    /// Makes a change on an engine that has no site of its own, such as dockerd.
+    async fn without_record(&self, request: &Request) -> Result<()> {
+        let engine = Directories::engine();
+        ensure!(
+            matches!(engine.apps().find("").await?, Lookup::Unsupported),
+            "this engine's isopod is too old, since it lacks the API: restart it after the upgrade"
+        );
+        let plan = changes::without_record(&engine, request, self).await?;
+        self.push(EventKind::Output, &plan);
+        Ok(())
     }
 
     /// Stores an event, after the output that precedes it.
@@ -206,6 +236,12 @@ impl Worker {
         let Some(capture) = capture.as_mut() else { return self.store(kind, text) };
         capture.drain(&mut |kind, text| self.store(kind, text));
         self.store(kind, &capture.shorten(text));
+    }
+
+    /// Stores what has been printed so far. Returns `false` once nothing is captured any more.
+    fn pass_output_on(&self) -> bool {
+        let mut capture = lock(&self.capture);
+        capture.as_mut().map(|it| it.drain(&mut |kind, text| self.store(kind, text))).is_some()
     }
 
     fn store(&self, kind: EventKind, text: &str) {
@@ -233,6 +269,12 @@ impl Audience for Worker {
     fn has_left(&self) -> bool {
         let has_no_sender = self.request.is_attached && self.stored.has_lost_readers();
         !self.is_resumed && (has_no_sender || self.stored.is_canceled())
+    }
+}
+
+impl Reporter for Worker {
+    fn report(&self, event: isopod_compose_executor::Event<'_>) {
+        self.push(EventKind::Progress, &String::from_utf8_lossy(&event.text()));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{CheckpointReason, Options, Submission, VariableUpdate};
+use isopod_app::{CheckpointReason, Options, Source, Submission, VariableUpdate};
 use isopod_app_service::Requester;
 use isopod_client::{Client, Endpoint};
 
@@ -100,6 +100,18 @@ pub fn read_output(directories: Directories<'_>, name: &str, number: u64) -> Res
     let outputs = store.outputs()?;
     let text = store.load()?.release(number).and_then(|release| outputs.of(release));
     Ok(text.ok_or(isopod_app_service::Error::NoOutput(number))?.to_owned())
+}
+
+/// Returns the source of the release that runs, unless its services have none or different ones.
+pub fn read_source(directories: Directories<'_>, name: &str) -> Result<Option<Source>> {
+    let store = directories.store(name)?;
+    let application = store.load()?;
+    let services = application.current_release().into_iter().flat_map(|it| it.services.values());
+    let ids = Vec::from_iter(BTreeSet::from_iter(services.map(|service| &service.source_id)));
+    match ids[..] {
+        [id] if !id.is_empty() => store.source(id),
+        _ => Ok(None),
+    }
 }
 
 /// Fails unless a text can be an application's name.

@@ -36,7 +36,7 @@ use std::process::Command;
 pub use launcher::launch_agent;
 pub use rehearsal::resume_rehearsal;
 pub use report::status_part;
-pub use repository::adopt_credentials;
+pub use repository::{adopt_credentials, backup_variables};
 pub use smtp::fuzz as fuzz_smtp;
 
 const CONFIG_DIRECTORY: &str = "/etc/isopod";

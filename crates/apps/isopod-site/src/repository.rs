@@ -1,6 +1,7 @@
 //! Work on the repository. The storage's clients read their credentials from the environment, so
 //! each operation runs in a process of its own.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -38,6 +39,16 @@ pub(crate) fn command(part: &str, access: &Access) -> Result<Command> {
     // A scheduled backup has no user's SSH agent, so a test must do without it too.
     command.envs(&access.variables).env_remove("SSH_AUTH_SOCK");
     Ok(command)
+}
+
+/// Returns the variables that this machine's scheduled backups have, such as the storage's login.
+pub fn backup_variables() -> Result<BTreeMap<String, String>> {
+    let mut variables = backup_files::read_variables(Path::new(CONFIG_DIRECTORY))?;
+    if let Some(backups) = store::local()?.and_then(|record| record.backups) {
+        backup_files::check_agreement(Path::new(CONFIG_DIRECTORY), &backups)?;
+        variables.extend(backups.access.variables);
+    }
+    Ok(variables)
 }
 
 /// Tests the repository from this machine.

@@ -1,5 +1,7 @@
 //! The parts `containers` and `projects` of `isopod status`.
 
+pub(crate) mod health;
+
 use std::collections::BTreeMap;
 
 use isopod_client::Client;

@@ -42,6 +42,7 @@ use anyhow::{Result, bail};
 use isopod_command::output::{is_broken_pipe, stderr};
 use isopod_command::{Command, Flag, Parsed, Program, Request, text};
 
+pub use containers::health::health;
 pub use explain::names_containers;
 
 /// A command, which returns its exit code.

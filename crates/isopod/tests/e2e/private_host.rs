@@ -133,6 +133,11 @@ fn deleted_and_replaced_data_comes_back_from_the_trash() {
 }
 
 #[test]
+fn a_restore_is_finished_or_undone_by_the_server() {
+    run("restore-operation");
+}
+
+#[test]
 fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
     run("checkpoints");
 }

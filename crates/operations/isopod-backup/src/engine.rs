@@ -122,6 +122,13 @@ impl Engine {
         self.client.endpoint.to_string() == Endpoint::default_socket().to_string()
     }
 
+    /// Returns a client of the site's API.
+    pub(crate) fn site(&self) -> isopod_app_client::Client<'_> {
+        isopod_app_client::Client::new(async || {
+            Ok(Box::new(self.client.dial().await?) as Box<dyn isopod_app_client::Stream>)
+        })
+    }
+
     pub(crate) fn run<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }

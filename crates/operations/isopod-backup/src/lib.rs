@@ -30,6 +30,7 @@ mod restore;
 mod rootless;
 mod save;
 mod series;
+pub mod service;
 mod settings;
 mod state;
 #[cfg(test)]

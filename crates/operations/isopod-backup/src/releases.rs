@@ -9,7 +9,6 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::data::UNCHANGED_CODE;
 use isopod_client::{Endpoint, PLAIN_PORT};
-use isopod_command::Parsed;
 use isopod_environment_file::{Content, Entry};
 
 use crate::engine::{Engine, WORKER_ENDPOINT};
@@ -95,16 +94,7 @@ fn workers_engine() -> Result<Engine> {
 /// Loads the settings of the timer's backups. That may replace this process: see [`adopt_environment`].
 fn load_settings(words: &[String]) -> Result<Settings> {
     adopt_environment(words)?;
-
-    let settings = Settings::load(&Parsed::default())?;
-    let file = config_directory().join("backup.yaml");
-    ensure!(
-        settings.has_repository(),
-        "the server has no repository for backups: set `repo` and `password-file` in {}, and run \
-         `isopod backup init` there",
-        file.display()
-    );
-    Ok(settings)
+    Settings::of_server(Default::default())
 }
 
 /// Starts this command again with the variables of `backup.env`, which the timer's backups have.

@@ -2,17 +2,19 @@
 
 use std::num::{NonZeroU16, NonZeroU64};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::{go_duration, parse_duration};
 use isopod_base::{Backoff, user_places};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
-use isopod_restic::{Access, Error, Location, Lock, Repository, Retention};
+use isopod_restic::{Access, Error, Location, Lock, Repository, Retention, Variables};
 use serde::Deserialize;
 
 use crate::output::{note, warn};
 use crate::remote::Starter;
+use crate::service::{Operation, Progress};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -112,6 +114,9 @@ struct File {
 pub(crate) struct Settings {
     repo: Option<String>,
     password_file: Option<String>,
+    variables: Variables,
+    /// The stored operation that this process carries out, if it is the site's worker.
+    pub(crate) operation: Option<Arc<dyn Operation>>,
     pub(crate) retry_lock: Duration,
     /// In bytes a second.
     limit_download: Option<NonZeroU64>,
@@ -152,6 +157,23 @@ pub(crate) fn config_directory() -> PathBuf {
 
 impl Settings {
     pub(crate) fn load(flags: &Parsed) -> Result<Self> {
+        Self::load_with(flags, Variables::default())
+    }
+
+    /// Loads the settings of the machine's scheduled backups, which have these variables.
+    pub(crate) fn of_server(variables: Variables) -> Result<Self> {
+        let settings = Self::load_with(&Parsed::default(), variables)?;
+        let file = config_directory().join("backup.yaml");
+        ensure!(
+            settings.repo.is_some(),
+            "the server has no repository for backups: run `isopod site backups set`, or set `repo` \
+             and `password-file` in {} and run `isopod backup init` there",
+            file.display()
+        );
+        Ok(settings)
+    }
+
+    fn load_with(flags: &Parsed, variables: Variables) -> Result<Self> {
         let default = config_directory().join("backup.yaml");
         let path = flags.get("config").map_or(default.as_path(), Path::new);
         let file = if flags.given("config") || exists_or_warn(path) {
@@ -159,10 +181,10 @@ impl Settings {
         } else {
             File::default()
         };
-        Self::merge(flags, file)
+        Self::merge(flags, file, variables)
     }
 
-    fn merge(flags: &Parsed, file: File) -> Result<Self> {
+    fn merge(flags: &Parsed, file: File, variables: Variables) -> Result<Self> {
         let text =
             |name, configured: Option<String>| flags.get(name).map(Into::into).or(configured);
         let list = |name, configured: Vec<String>| [&configured[..], flags.list(name)].concat();
@@ -193,9 +215,11 @@ impl Settings {
         }
 
         Ok(Self {
-            repo: text("repo", file.repo).or_else(|| variable("RESTIC_REPOSITORY")),
+            repo: text("repo", file.repo).or_else(|| variables.get("RESTIC_REPOSITORY")),
             password_file: text("password-file", file.password_file)
-                .or_else(|| variable("RESTIC_PASSWORD_FILE")),
+                .or_else(|| variables.get("RESTIC_PASSWORD_FILE")),
+            variables,
+            operation: None,
             retry_lock: duration("retry-lock", file.retry_lock, "30m")?,
             limit_download: rate("limit-download", file.limit_download)?,
             limit_upload: rate("limit-upload", file.limit_upload)?,
@@ -224,8 +248,17 @@ impl Settings {
         Self { starter, verifies_own, remotes: Vec::new(), retention: Retention::default(), ..self }
     }
 
-    pub(crate) fn has_repository(&self) -> bool {
-        self.repo.is_some()
+    /// Returns the recorded progress of the operation's restore.
+    pub(crate) fn progress(&self) -> Progress {
+        self.operation.as_ref().and_then(|it| it.progress()).unwrap_or_default()
+    }
+
+    /// Records a step of the operation's restore, if there is one.
+    pub(crate) fn record(&self, step: impl FnOnce(&mut Progress)) -> Result<()> {
+        let Some(operation) = &self.operation else { return Ok(()) };
+        let mut progress = self.progress();
+        step(&mut progress);
+        operation.record(progress).context("cannot write the restore's journal")
     }
 
     pub(crate) fn is_relayed(&self) -> bool {
@@ -249,12 +282,14 @@ impl Settings {
             let file = config_directory().join("backup.yaml");
             bail!("no repository is set; pass --repo, or set `repo` in {}", file.display());
         };
-        Ok(repo.parse()?)
+        Ok(repo.parse::<Location>()?.with_variables(self.variables.clone()))
     }
 
     pub(crate) fn password(&self) -> Result<String> {
         let Some(path) = &self.password_file else {
-            return variable("RESTIC_PASSWORD")
+            return self
+                .variables
+                .get("RESTIC_PASSWORD")
                 .context("no password is set; pass --password-file, or set RESTIC_PASSWORD");
         };
         let text = isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))?;

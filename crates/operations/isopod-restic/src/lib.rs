@@ -40,7 +40,7 @@ mod trees;
 mod write;
 
 pub use error::Error;
-pub use location::Location;
+pub use location::{Location, Variables};
 pub use lock::{Access, Lock};
 pub use maintenance::{Damage, DamagedSnapshot};
 pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage};

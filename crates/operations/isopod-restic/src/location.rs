@@ -1,5 +1,6 @@
 //! The address of a repository, in the forms that restic's `--repo` takes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -15,6 +16,26 @@ const UNSUPPORTED: [&str; 5] = ["azure", "b2", "gs", "rclone", "swift"];
 pub struct Location {
     text: String,
     pub(crate) kind: Kind,
+    pub(crate) variables: Variables,
+}
+
+/// The storage's settings, such as `AWS_ACCESS_KEY_ID`. They precede those of the environment.
+#[derive(Clone, Default)]
+pub struct Variables(pub BTreeMap<String, String>);
+
+impl Variables {
+    /// Returns a value, unless it is empty.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<String> {
+        let value = self.0.get(name).cloned().or_else(|| std::env::var(name).ok());
+        value.filter(|value| !value.is_empty())
+    }
+}
+
+impl fmt::Debug for Variables {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +59,12 @@ impl fmt::Debug for Login {
 }
 
 impl Location {
+    /// Returns the same address, with settings for its storage.
+    #[must_use]
+    pub fn with_variables(self, variables: Variables) -> Self {
+        Self { variables, ..self }
+    }
+
     /// Returns the path, if the repository is a folder on this machine.
     pub fn folder(&self) -> Option<&Path> {
         match &self.kind {
@@ -69,7 +96,9 @@ impl FromStr for Location {
             }
         };
         match kind {
-            Ok(kind) => Ok(Self { text: without_login(text), kind }),
+            Ok(kind) => {
+                Ok(Self { text: without_login(text), kind, variables: Variables::default() })
+            }
             Err(reason) => Err(Error::Location { text: without_login(text), reason }),
         }
     }

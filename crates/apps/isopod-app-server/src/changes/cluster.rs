@@ -7,7 +7,7 @@ use isopod_app_cluster::{Rollback, Selection};
 use isopod_app_service::{DataTarget, data_target};
 use isopod_compose::jobs::Run;
 
-use super::{refuse_on_cluster, timeout, variable_update};
+use super::{NO_BACKUPS, refuse_on_cluster, timeout, variable_update};
 use crate::checkpoints::NONE_ON_CLUSTER;
 use crate::place::OnCluster;
 use crate::problem_of;
@@ -62,6 +62,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         }
         Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
+        Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)

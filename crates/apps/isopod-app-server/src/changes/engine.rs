@@ -12,7 +12,7 @@ use isopod_compose_executor::{Reporter, jobs};
 use isopod_release::lifecycle::{self, Images, Lifecycle, Verb};
 use isopod_release::{Action, Audience, Directories, Rollback};
 
-use super::{project_of, timeout, variable_update};
+use super::{NO_BACKUPS, project_of, timeout, variable_update};
 use crate::reads::{NO_JOBS, NO_VARIABLES};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -28,6 +28,7 @@ pub(crate) async fn on_engine(
     let name = &request.application;
     let action = match &request.change {
         Change::Up(_) => bail!("the files must be loaded and built first"),
+        Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
         Change::Deploy(terms) if request.is_dry_run => Action::Check(terms.submission.clone()),
         Change::Deploy(terms) => Action::Release(terms.submission.clone()),
         Change::Rollback(terms) => Action::Rollback(rollback(terms, request.is_dry_run)?),
@@ -119,6 +120,7 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         }
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
+        Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
         Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
             bail!("this engine or socket has no checkpoints")

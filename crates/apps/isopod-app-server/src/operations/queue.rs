@@ -17,6 +17,7 @@ use isopod_release::Directories;
 
 use super::events::{self, Writer};
 use super::{Header, Stored, VERSION};
+use crate::backups::Journal;
 use crate::{LIMITS, Machine};
 
 /// The workers that one server starts for an operation. A release gives a phase up after three.
@@ -62,6 +63,12 @@ impl Queue {
     /// Returns the unfinished operations.
     pub(crate) fn unfinished(&self) -> Vec<(Stored, Header)> {
         lock(&self.state).open.clone()
+    }
+
+    /// Returns all operations that are kept.
+    pub(crate) fn all(&self) -> Vec<Stored> {
+        let state = lock(&self.state);
+        state.finished.iter().chain(state.open.iter().map(|(stored, _)| stored)).cloned().collect()
     }
 
     /// Stores an operation behind the unfinished ones of its application. Returns `None` if the same
@@ -135,8 +142,8 @@ impl Queue {
             tokio::time::sleep(WORKER_PAUSE * attempt).await;
         }
 
-        let closing = stored.clone();
-        let closed = tokio::task::spawn_blocking(move || close(&closing)).await;
+        let (closing, machine) = (stored.clone(), header.machine.clone());
+        let closed = tokio::task::spawn_blocking(move || close(&closing, &machine)).await;
         let verdict = closed.map_err(io::Error::other).flatten().unwrap_or_else(|error| {
             tracing::error!(operation = stored.id, %error, "cannot end an operation");
             Verdict::default()
@@ -175,6 +182,8 @@ fn is_queued(request: &Request) -> bool {
         // It lays out its files in the application's one directory, even for a dry run.
         Change::Up(_) => true,
         Change::Deploy(_)
+        | Change::Backup
+        | Change::Restore(_)
         | Change::SetVariables(_)
         | Change::Scale(_)
         | Change::Start(_)
@@ -198,14 +207,16 @@ async fn run_worker(stored: &Stored) -> io::Result<()> {
 }
 
 /// Returns an operation's verdict, and gives it one if no worker has. Blocks.
-fn close(stored: &Stored) -> io::Result<Verdict> {
+fn close(stored: &Stored, machine: &Machine) -> io::Result<Verdict> {
     if let Some(verdict) = events::verdict(stored)? {
         return stored.end().map(|()| verdict);
     }
     let message = "the outcome is unknown, since the server's workers keep being interrupted: see \
                    `isopod releases` and the engine's log";
     let verdict = Problem::new(Code::Failed, message).into();
-    Writer::lock(stored)?.finish(stored, &verdict).map(|()| verdict)
+    let mut events = Writer::lock(stored)?;
+    Journal::remove(machine, &stored.id)?;
+    events.finish(stored, &verdict).map(|()| verdict)
 }
 
 /// Has a release on the engine checked again at each of the [`REVIEW_TIMES`], for as long as it is

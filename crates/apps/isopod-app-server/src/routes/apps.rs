@@ -8,13 +8,15 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use isopod_app_api::{
-    App, AppList, Caller, Code, Output, Problem, Scope, VariableSummary, WARNING_HEADER,
+    App, AppHealth, AppList, BackupSummary, Caller, Code, ComposeFile, Output, Problem, Scope,
+    VariableSummary, WARNING_HEADER,
 };
 use isopod_app_cluster::console::{self, Console};
 use isopod_base::lock;
 use isopod_compose::jobs::JobHistory;
 use isopod_release::Directories;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use utoipa::IntoParams;
 
 use super::answer::{Answer, Refusal, Sender};
 use crate::authorize::{Access, authorize, covers};
@@ -22,6 +24,15 @@ use crate::changes::check_name;
 use crate::operations::queue::Queue;
 use crate::place::Search;
 use crate::reads::{self, EFFECT};
+
+/// The entries that a list is limited to.
+#[derive(Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Selection {
+    /// The only application.
+    pub(super) application: Option<String>,
+}
 
 /// Lists the applications of the engine and of the cluster.
 #[utoipa::path(get, path = "/v1/apps", params(Scope), responses((status = OK, body = AppList), (status = "default", body = Problem)))]
@@ -139,6 +150,76 @@ pub(super) async fn jobs(
     read(&queue, scope, async move |search| {
         let found = search.find(&name, &[], EFFECT).await?;
         reads::jobs(search.engine, found.as_ref(), &name).await
+    })
+    .await
+}
+
+/// Returns the compose files of the release that runs on the engine, in the order of their merging.
+/// The list is empty if the server lacks them, or if the services come from several deployments.
+#[utoipa::path(
+    get,
+    path = "/v1/apps/{name}/source",
+    params(("name" = String, Path)),
+    responses((status = OK, body = Vec<ComposeFile>), (status = "default", body = Problem)),
+)]
+pub(super) async fn source(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(name): Path<String>,
+) -> Answer<Json<Vec<ComposeFile>>> {
+    check_name(&name)?;
+    authorize(&caller, Access::Output(&name, &Scope::default()))?;
+    let directories =
+        Directories { data_root: &queue.machine.data_root, run_directory: ".".as_ref() };
+    let Some(source) = isopod_release::read_source(directories, &name)? else {
+        return Ok(Json(Vec::new()));
+    };
+
+    let file = |path: &std::path::PathBuf| {
+        let relative = path.strip_prefix(&source.directory).unwrap_or(path);
+        Some(ComposeFile {
+            path: relative.display().to_string(),
+            text: source.texts.get(path)?.clone(),
+        })
+    };
+    Ok(Json(source.compose_files.iter().filter_map(file).collect()))
+}
+
+/// Lists the application's backups in the server's repository, the oldest first.
+#[utoipa::path(
+    get,
+    path = "/v1/apps/{name}/backups",
+    params(("name" = String, Path)),
+    responses((status = OK, body = Vec<BackupSummary>), (status = "default", body = Problem)),
+)]
+pub(super) async fn backups(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(name): Path<String>,
+) -> Answer<Json<Vec<BackupSummary>>> {
+    check_name(&name)?;
+    authorize(&caller, Access::Read(&name, &Scope::default()))?;
+    let list = move || crate::backups::open(&queue.machine)?.list(&name);
+    Ok(Json(tokio::task::spawn_blocking(list).await??))
+}
+
+/// Judges the applications and the other compose projects of the engine.
+#[utoipa::path(
+    get,
+    path = "/v1/health",
+    params(Selection),
+    responses((status = OK, body = Vec<AppHealth>), (status = "default", body = Problem)),
+)]
+pub(super) async fn health(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Query(Selection { application }): Query<Selection>,
+) -> Answer<Response> {
+    authorize(&caller, Access::Site(&Scope::default()))?;
+    read(&queue, Scope::default(), async move |search| {
+        let mut all = isopod_status::health(search.engine, application.as_deref()).await?;
+        all.retain(|it| covers(&caller.role, &it.name));
+        Ok(all)
     })
     .await
 }

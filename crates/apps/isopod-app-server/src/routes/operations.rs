@@ -13,6 +13,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::answer::{Answer, Sender};
+use super::apps::Selection;
 use crate::authorize::{Access, authorize};
 use crate::operations::queue::Queue;
 use crate::operations::{Header, Stored, events};
@@ -67,6 +68,26 @@ pub(super) async fn submit(
     };
     let (stored, header) = find(&queue, &id)?;
     Ok((status, describe(&stored, header)?))
+}
+
+/// Lists the operations whose events the caller may read: those that have ended, and then the others.
+#[utoipa::path(get, path = "/v1/operations", params(Selection), responses((status = OK, body = Vec<Operation>), (status = "default", body = Problem)))]
+pub(super) async fn operations(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Query(Selection { application }): Query<Selection>,
+) -> Answer<Json<Vec<Operation>>> {
+    let mut all = Vec::new();
+    for stored in queue.all() {
+        // The oldest one may be deleted at any time.
+        let Some(header) = stored.header()? else { continue };
+        let name = &header.application;
+        let may_read = authorize(&caller, Access::Output(name, &Scope::default())).is_ok();
+        if may_read && application.as_ref().is_none_or(|wanted| wanted == name) {
+            all.push(describe(&stored, header)?.0);
+        }
+    }
+    Ok(Json(all))
 }
 
 /// Returns an operation, with its verdict once it has ended.

@@ -22,7 +22,7 @@ const TAIL_BYTES: u64 = 32 << 10;
 pub(super) struct Capture {
     streams: [Stream; 2],
     /// The top of the uploaded files, with a slash. It means nothing to the sender.
-    prefix: String,
+    prefix: Option<String>,
 }
 
 struct Stream {
@@ -33,12 +33,12 @@ struct Stream {
 }
 
 impl Capture {
-    pub(super) fn begin(top: &Path) -> io::Result<Self> {
+    pub(super) fn begin(top: Option<&Path>) -> io::Result<Self> {
         let output = Stream::new(EventKind::Output)?;
         let error = Stream::new(EventKind::Notice)?;
         rustix::stdio::dup2_stdout(&output.file)?;
         rustix::stdio::dup2_stderr(&error.file)?;
-        Ok(Self { streams: [error, output], prefix: format!("{}/", top.display()) })
+        Ok(Self { streams: [error, output], prefix: top.map(|it| format!("{}/", it.display())) })
     }
 
     /// Passes on the whole lines that are new.
@@ -54,7 +54,7 @@ impl Capture {
 
     /// Makes the paths in a text relative to the top of the sender's files.
     pub(super) fn shorten(&self, text: &str) -> String {
-        text.replace(&self.prefix, "")
+        self.prefix.as_ref().map_or_else(|| text.to_owned(), |prefix| text.replace(prefix, ""))
     }
 
     fn pass_on(

@@ -85,7 +85,8 @@ impl Worker {
             engine: self.engine_socket(),
             releaser: &releaser,
         };
-        let (result, capture) = self.capturing(&layout.0, (self.deployer)(deployment)).await?;
+        let (result, capture) =
+            self.capturing(Some(&layout.0), (self.deployer)(deployment)).await?;
 
         if let Err(error) = result {
             // The caller must still recognise an interrupted release.
@@ -110,9 +111,9 @@ impl Worker {
     }
 
     /// Runs `work`, and stores what it prints as events.
-    async fn capturing<T>(
+    pub(super) async fn capturing<T>(
         self: &Arc<Self>,
-        top: &Path,
+        top: Option<&Path>,
         work: impl Future<Output = T>,
     ) -> Result<(T, Capture)> {
         *lock(&self.capture) = Some(Capture::begin(top).context("redirect the output")?);
@@ -120,11 +121,8 @@ impl Worker {
         // Reading and packing files blocks the runtime, so this is a thread.
         let worker = Arc::clone(self);
         std::thread::Builder::new().spawn(move || {
-            loop {
+            while worker.pass_output_on() {
                 std::thread::sleep(OUTPUT_INTERVAL);
-                let mut capture = lock(&worker.capture);
-                let Some(capture) = capture.as_mut() else { return };
-                capture.drain(&mut |kind, text| worker.store(kind, text));
             }
         })?;
         let result = work.await;

@@ -1,5 +1,6 @@
 //! The plan for one directory or file: a volume's, a claim's or the host's.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -72,7 +73,10 @@ impl Session<'_> {
             }
             Difference::Vacant => outline.step("restore", &name),
             _ if is_record && self.options.keeps_containers => return Ok(false),
-            _ if is_record => outline.step("restore", format!("{name}: the saved releases")),
+            _ if is_record => {
+                outline.step("restore", format!("{name}: the saved releases"));
+                self.plan_variables(target, outline)?;
+            }
             _ => {
                 outline.replace(&name);
                 outline.occupied.insert(target.to_owned());
@@ -83,6 +87,29 @@ impl Session<'_> {
             format!("{name}: replacing it would also delete {}; move that away", other.display())
         }));
         Ok(true)
+    }
+
+    /// Names the stored variables that the saved record of an application lacks, or has with another value.
+    fn plan_variables(&self, record: &Path, outline: &mut Outline) -> Result<()> {
+        let name = record.file_name().unwrap_or_default().to_string_lossy();
+        // Variables that cannot be read are no loss, and the restore may be meant to repair them.
+        let Ok(Some(present)) = self.engine.run(self.engine.client.apps().variables(&name)) else {
+            return Ok(());
+        };
+        let saved = self.engine_record(&name)?.variables;
+
+        let mut lost = BTreeSet::new();
+        for (now, then) in [(&present.own, &saved.own), (&present.previews, &saved.previews)] {
+            let is_lost =
+                |key: &&String| then.get(*key).is_none_or(|it| it.value != now[*key].value);
+            lost.extend(now.keys().filter(is_lost).map(String::as_str));
+        }
+        if !lost.is_empty() {
+            outline
+                .replace(format!("the variables of {name}: {}", Vec::from_iter(lost).join(", ")));
+            outline.losing_variables.insert(name.into_owned());
+        }
+        Ok(())
     }
 
     fn plan_space(&self, data: &Data, place: &Path, outline: &mut Outline) -> Result<()> {

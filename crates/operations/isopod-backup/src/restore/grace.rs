@@ -1,15 +1,14 @@
 //! Moves the data that a restore replaces to the trash, with the record that belonged to it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
-use isopod_app_client::{Client, Stream};
 use isopod_client::api::apps::{self, DIRECTORY, RECORD_FILE};
 use isopod_trash::{OpenEntry, Origin, Trash};
 
-use super::Session;
-use super::transfer::{Replaced, Transfer};
+use super::transfer::{Replaced, Staged};
+use super::{Outline, Session};
 use crate::engine::PROJECT_LABEL;
 use crate::manifest::{Data, Owner};
 use crate::output::{say, warn};
@@ -24,14 +23,30 @@ impl Grace {
     /// Begins an entry for each application that loses data. Call it while they still have their records.
     pub(super) fn begin(
         session: &Session<'_>,
-        transfers: &[&Transfer<'_>],
-        occupied: &BTreeSet<PathBuf>,
+        staged: &Staged<'_>,
+        outline: &Outline,
     ) -> Result<Self> {
         let records = session.engine_root.join(DIRECTORY);
-        let losing = transfers.iter().filter(|it| occupied.contains(&it.target));
-        let mut names = BTreeSet::from_iter(losing.filter_map(|it| owner_of(session, it.data)));
+        let transfers = staged.transfers();
+        let losing = transfers.iter().filter(|it| outline.occupied.contains(&it.target));
+        let owners = BTreeSet::from_iter(losing.map(|it| owner_of(session, it.data)));
+        let mut names = BTreeSet::from_iter(owners.iter().copied().flatten());
+        names.extend(outline.losing_variables.iter().map(String::as_str));
         names.retain(|name| records.join(name).join(RECORD_FILE).exists());
 
+        let grace = Self::open(session, &names)?;
+        let first = grace.entries.first_key_value();
+        let has_all =
+            owners.iter().all(|owner| first.is_some_and(|(name, _)| *owner == Some(name)));
+        session.settings.record(|progress| {
+            progress.trash_entry =
+                first.map(|(_, it)| it.id.clone()).or(progress.trash_entry.take());
+            progress.is_irreversible |= !has_all || !staged.is_exchange_whole();
+        })?;
+        Ok(grace)
+    }
+
+    fn open(session: &Session<'_>, names: &BTreeSet<&str>) -> Result<Self> {
         let trash = Trash::of(&session.engine_root);
         let mut grace = Self::default();
         if session.options.erases_now || names.is_empty() {
@@ -44,9 +59,13 @@ impl Grace {
 
         let command = if session.options.is_rollback { "rollback --data" } else { "restore" };
         for name in names {
-            let entry = trash.create(name, &apps::author(command));
+            // The entry of an interrupted attempt has the earlier record, and the first of the data.
+            let entry = match session.settings.progress().trash_entry {
+                Some(id) => trash.open(name, &id),
+                None => trash.create(name, &apps::author(command)),
+            };
             let entry = entry.context("cannot use the trash; --now does without it")?;
-            grace.entries.insert(name.to_owned(), entry);
+            grace.entries.insert((*name).to_owned(), entry);
         }
         Ok(grace)
     }
@@ -57,8 +76,12 @@ impl Grace {
         let Some(entry) = owner_of(session, data).and_then(|it| self.entries.get_mut(it)) else {
             return Ok(());
         };
-        let previous = previous.context("it is a mount point")?;
-        Ok(entry.add(origin_of(session, data, target), previous)?)
+        let previous = previous.context("it is a mount point");
+        let kept = previous.and_then(|it| Ok(entry.add(origin_of(session, data, target), it)?));
+        if kept.is_err() {
+            session.settings.record(|progress| progress.is_irreversible = true)?;
+        }
+        kept
     }
 
     /// Names the entries.
@@ -112,8 +135,7 @@ fn origin_of(session: &Session<'_>, data: &Data, target: &Path) -> Origin {
 /// The site's server erases entries in time. Any request starts it, as does the engine's next start.
 fn start_site_server(session: &Session<'_>) {
     let engine = session.engine;
-    let site = Client::new(async || Ok(Box::new(engine.client.dial().await?) as Box<dyn Stream>));
-    if let Err(error) = engine.run(site.trash()) {
+    if let Err(error) = engine.run(engine.site().trash()) {
         warn(format!("the trash is emptied only after the engine's next start: {error}"));
     }
 }

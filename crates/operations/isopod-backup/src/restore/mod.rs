@@ -17,6 +17,7 @@ mod keys;
 mod links;
 mod namespaces;
 mod objects;
+pub(crate) mod operation;
 mod passwords;
 mod plan;
 mod release;
@@ -133,6 +134,25 @@ struct Options {
     erases_now: bool,
 }
 
+/// The request for a restore, apart from the repository.
+#[derive(Default)]
+struct Order<'a> {
+    selection: Selection,
+    /// The backup's ID. The default is the newest one.
+    backup: Option<&'a str>,
+    from_host: Option<&'a str>,
+    kubeconfig: Option<&'a str>,
+    /// `--as`
+    copy_name: Option<&'a str>,
+    /// `--to`
+    copy_directory: Option<&'a str>,
+    is_online: bool,
+    is_confirmed: bool,
+    /// Whether the site's server may carry it out, since no flag concerns the repository or the machine.
+    may_hand_over: bool,
+    options: Options,
+}
+
 /// The backup to restore.
 struct Source<'a> {
     backup: &'a Backup,
@@ -170,38 +190,59 @@ impl Options {
 
 fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     let settings = Settings::load(flags)?.with_starter(starter);
-    let mut selection = Selection::from_flags(flags)?;
+    let selection = Selection::from_flags(flags)?;
     if let Some(destination) = flags.get("remote") {
         let invocation = Invocation { words: remote_words(flags), ..Invocation::default() };
         return remote::run(destination, &invocation, &settings.open()?, None).result;
     }
 
     rootless::enter_for_engine(&settings);
-    let options = Options::from_flags(flags);
+    let mut own_settings = REPOSITORY_FLAGS.iter().chain(MACHINE_FLAGS);
+    let order = Order {
+        selection,
+        backup: flags.operands.first().map(String::as_str),
+        from_host: flags.get("from-host"),
+        kubeconfig: flags.get("kubeconfig"),
+        copy_name: flags.get("as"),
+        copy_directory: flags.get("to"),
+        is_online: flags.on("online"),
+        is_confirmed: flags.on("yes"),
+        may_hand_over: !settings.is_relayed() && !own_settings.any(|flag| flags.given(flag.long)),
+        options: Options::from_flags(flags),
+    };
+    restore(&settings, order)
+}
+
+fn restore(settings: &Settings, mut order: Order<'_>) -> Result<()> {
+    let options = order.options;
     // A scheduled backup must not save a machine that is half restored.
     let state = (!options.is_dry_run).then(State::lock).transpose()?;
 
     let repository = settings.open()?;
-    let _lock = settings.lock_to_read(&repository)?;
+    let lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
-    let engine = Engine::connect(&settings)?;
+    let engine = Engine::connect(settings)?;
     if let Some(state) = &state
         && let Err(error) = trials::remove_abandoned(&engine, state)
     {
         warn(format!("{error:#}"));
     }
 
-    let Source { backup, is_new_machine } =
-        choose_source(flags, &settings, &engine, &backups, &selection)?;
-    if selection.is_everything() {
-        selection.projects.extend(backup.project.clone());
+    let Source { backup, is_new_machine } = choose_source(&order, settings, &engine, &backups)?;
+    if order.selection.is_everything() {
+        order.selection.projects.extend(backup.project.clone());
     }
+    if let Some(request) = operation::request_for(settings, &engine, &order, backup) {
+        drop((state, lock));
+        return operation::submit(&engine, request);
+    }
+
     let time = local_time(backup.snapshot.time().seconds());
     note(format!("Backup {} of {}, taken {time}", backup.short_id(), backup.machine.host));
 
     let reader = repository.reader(&backup.snapshot)?;
     let whole = Session {
-        settings: &settings,
+        settings,
         repository: &repository,
         reader: &reader,
         engine: &engine,
@@ -214,26 +255,26 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         backup,
         backups: &backups,
         state: state.as_ref(),
-        is_confirmed: flags.on("yes"),
+        is_confirmed: order.is_confirmed,
     };
-    let is_handled = request.run(&selection)?;
+    let is_handled = request.run(&order.selection)?;
     if is_handled {
         return Ok(());
     }
-    restore_selection(&request, &selection, flags, is_new_machine)
+    restore_selection(&request, &order, is_new_machine)
 }
 
 /// Chooses the backup, and refuses one that the user has not named and may not mean.
 fn choose_source<'a>(
-    flags: &Parsed,
+    order: &Order<'_>,
     settings: &Settings,
     engine: &Engine,
     backups: &'a [Backup],
-    selection: &Selection,
 ) -> Result<Source<'a>> {
-    let id = catalog::named_id(flags.operands.first().map(String::as_str));
+    let selection = &order.selection;
+    let id = catalog::named_id(order.backup);
     let site = Site::of(engine)?;
-    let choice = match (&selection.projects[..], id, flags.get("from-host")) {
+    let choice = match (&selection.projects[..], id, order.from_host) {
         ([project], None, None) => {
             site.choose_for(backups, &Identity::of(settings, engine, project)?)?
         }
@@ -244,7 +285,7 @@ fn choose_source<'a>(
     if !is_new_machine {
         series::refuse_guess(backups, &choice)?;
     }
-    if id.is_none() && !flags.given("from-host") && selection.is_everything() {
+    if id.is_none() && order.from_host.is_none() && selection.is_everything() {
         series::refuse_own_if_reinstalled(backups, choice.backup, &site)?;
     }
     Ok(Source { backup: choice.backup, is_new_machine })
@@ -253,14 +294,19 @@ fn choose_source<'a>(
 /// Plans and restores a selection that is no application of a cluster.
 fn restore_selection(
     request: &application::Request<'_>,
-    selection: &Selection,
-    flags: &Parsed,
+    order: &Order<'_>,
     is_new_machine: bool,
 ) -> Result<()> {
+    let selection = &order.selection;
     let application::Request { session: whole, backup, state, is_confirmed, .. } = *request;
     let saved = Manifest::read(whole.reader)?;
     let manifest = settings::split_shared_directories(whole.reader, saved, selection)?;
-    let manifest = rename(selection.apply(manifest)?, selection, flags)?;
+    let mut manifest = rename(selection.apply(manifest)?, order)?;
+    if whole.settings.progress().has_data {
+        // An interrupted attempt has restored it all, and a second one would undo later writes.
+        manifest.data.clear();
+        manifest.dumps.clear();
+    }
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
     let lock =
@@ -268,13 +314,14 @@ fn restore_selection(
     let release_locks = state.map(lock).transpose()?;
     let session = whole.with_manifest(&manifest);
 
-    let plan = Plan::new(&session, selection, flags.get("kubeconfig"))?;
+    let plan = Plan::new(&session, selection, order.kubeconfig)?;
     plan.outline.agree(session.options.is_dry_run || is_confirmed)?;
     let Some(state) = state else { return Ok(()) };
+    whole.settings.record(|_| {})?;
 
     // A copy must not clear the mark of the original's unfinished restore.
     let parts =
-        flags.get("as").map_or_else(|| selection.parts(), |it| [format!("copy/{it}")].into());
+        order.copy_name.map_or_else(|| selection.parts(), |it| [format!("copy/{it}")].into());
     state.begin_restore(&parts);
     // This goes first: after a failure the machine is in use, and a second attempt would refuse
     // another machine's backup.
@@ -284,6 +331,10 @@ fn restore_selection(
     let mut failures = plan.run(&session, |is_whole| {
         if is_whole {
             state.end_restore(&parts);
+            // Without this note, only a restore that is interrupted as well would write the data again.
+            if let Err(error) = whole.settings.record(|progress| progress.has_data = true) {
+                warn(format!("{error:#}"));
+            }
         }
         state.unfinished_restore().into_iter().for_each(warn);
     })?;
@@ -321,14 +372,15 @@ fn is_unused(settings: &Settings, engine: &Engine) -> Result<bool> {
 }
 
 /// Applies `--as` and `--to`.
-fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<Manifest> {
-    let directory = flags.get("to").map(std::path::absolute).transpose()?.map(resolved);
-    let Some(new_name) = flags.get("as") else {
+fn rename(manifest: Manifest, order: &Order<'_>) -> Result<Manifest> {
+    let selection = &order.selection;
+    let directory = order.copy_directory.map(std::path::absolute).transpose()?.map(resolved);
+    let Some(new_name) = order.copy_name else {
         ensure!(
             directory.is_none(),
             "--to needs --as; `isopod backup extract` restores files elsewhere"
         );
-        ensure!(!flags.on("online"), "--online needs --as");
+        ensure!(!order.is_online, "--online needs --as");
         return Ok(manifest);
     };
     let renaming = |old_name| Renaming {
@@ -336,7 +388,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
         new_name,
         directory: directory.as_deref(),
         is_trial: false,
-        is_online: flags.on("online"),
+        is_online: order.is_online,
         keeps_networks: false,
     };
 
@@ -350,7 +402,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
             );
             ensure!(project != new_name, "--as must name another project than {project}");
             note("The copy has no published ports and no domains.");
-            if !flags.on("online") {
+            if !order.is_online {
                 note("It has no route out, unless you pass --online.");
             }
             renaming(project).of_project(manifest)

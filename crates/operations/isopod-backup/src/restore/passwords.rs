@@ -5,7 +5,6 @@
 
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Request, Scope, SetVariables};
-use isopod_app_client::{Client, Stream};
 use isopod_app_cluster::backups::SavedRecord;
 use isopod_app_cluster::{Address, Deployed, Reach};
 use isopod_client::api::apps::{self, VariableChanges, VariableUpdate};
@@ -68,7 +67,7 @@ pub(super) fn follow_data(
         let has_binds = saved.application.inventory.binds.iter().any(|bind| bind.is_writable);
         let covers_all_data = project.volumes.iter().all(is_restored) && !has_binds;
         if is_selected || covers_all_data {
-            restore_on_engine(engine, name, &saved, !has_failed && whole.has_all_data(name))?;
+            restore_on_engine(whole, name, &saved, !has_failed && whole.has_all_data(name))?;
             continue;
         }
 
@@ -84,12 +83,12 @@ pub(super) fn follow_data(
 }
 
 pub(super) fn restore_on_engine(
-    engine: &Engine,
+    session: &Session<'_>,
     project: &str,
     saved: &SavedRecord,
     has_all_data: bool,
 ) -> Result<()> {
-    let site = Client::new(async || Ok(Box::new(engine.client.dial().await?) as Box<dyn Stream>));
+    let engine = session.engine;
     apply(changes_on_engine(engine, project, saved)?, has_all_data, |update| {
         let values = update.changes.values.into_iter();
         let terms = SetVariables {
@@ -98,12 +97,15 @@ pub(super) fn restore_on_engine(
             no_release: update.is_deferred,
             ..SetVariables::default()
         };
+        if let Some(operation) = &session.settings.operation {
+            return operation.set_variables(terms);
+        }
         let request = Request {
             scope: Scope { cluster: Some(false), ..Scope::default() },
             author: apps::author("restore").name,
             ..Request::new(project, Change::SetVariables(terms.into()))
         };
-        let verdict = engine.run(site.change(&request, |_| {}))?;
+        let verdict = engine.run(engine.site().change(&request, |_| {}))?;
         verdict.problem.map_or(Ok(()), |problem| Err(problem.into()))
     })
 }

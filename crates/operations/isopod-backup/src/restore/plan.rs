@@ -1,6 +1,7 @@
 //! The plan of a restore, and the order in which it is carried out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -19,6 +20,7 @@ use crate::engine::resolved;
 use crate::links::Link;
 use crate::manifest::LastCopy;
 use crate::output::{confirm, say, warn};
+use crate::service::NeedsConsent;
 use crate::state::data_root;
 
 pub(super) struct Plan<'a> {
@@ -43,7 +45,16 @@ pub(super) struct Outline {
     pub(super) occupied: BTreeSet<PathBuf>,
     /// The targets that equal the backup, by the names of their data.
     pub(super) kept: BTreeMap<String, PathBuf>,
+    /// The applications whose stored variables are replaced.
+    pub(super) losing_variables: BTreeSet<String>,
     pub(super) needs: Needs,
+}
+
+/// Asks the user to agree to the plan that was printed.
+pub(super) fn ask_for_consent() -> Result<()> {
+    ensure!(std::io::stdin().is_terminal(), NeedsConsent);
+    let question = "The current state of what is marked REPLACE or REMOVE will be lost. Go on?";
+    confirm(question, &NeedsConsent.to_string())
 }
 
 impl Outline {
@@ -54,11 +65,7 @@ impl Outline {
         if is_confirmed || !self.is_destructive {
             return Ok(());
         }
-        confirm(
-            "The current state of what is marked REPLACE or REMOVE will be lost. Go on?",
-            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE \
-             or REMOVE",
-        )
+        ask_for_consent()
     }
 
     pub(super) fn refuse_obstacles(&self) -> Result<()> {
@@ -197,7 +204,7 @@ impl<'a> Plan<'a> {
                 self.outline.occupied.contains(target)
                     || session.manifest.is_application_record(data)
             })?;
-            Grace::begin(session, &staged.transfers(), &self.outline.occupied)
+            Grace::begin(session, staged, &self.outline)
         };
         let mut grace = match prepare() {
             Ok(grace) => grace,

@@ -9,6 +9,7 @@ use isopod_restic::{Error, Stage};
 
 use super::Session;
 use super::files::refuse_if_in_use;
+use crate::engine::is_mounted;
 use crate::manifest::{Data, Owner};
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
@@ -79,6 +80,12 @@ impl<'a> Staged<'a> {
 
     pub(super) fn transfers(&self) -> Vec<&Transfer<'a>> {
         self.stages.iter().map(|(transfer, _)| transfer).collect()
+    }
+
+    /// Reports whether [`Staged::install`] would hand each replaced tree on, and leave none in its place.
+    pub(super) fn is_exchange_whole(&self) -> bool {
+        let is_mount_point = |(transfer, _): &(Transfer<'_>, Stage)| is_mounted(&transfer.target);
+        self.flawed.is_empty() && self.filled.is_empty() && !self.stages.iter().any(is_mount_point)
     }
 
     /// Fails if anything still has a target mounted.

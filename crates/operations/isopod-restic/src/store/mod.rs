@@ -58,10 +58,10 @@ pub(crate) fn open(location: &Location) -> Result<Arc<dyn Store>> {
             Arc::new(sftp::Sftp::connect(sftp::ssh(destination, *port), path).map_err(failed)?)
         }
         Kind::Rest { url, login } => {
-            Arc::new(rest::Rest::new(url, login.as_ref()).map_err(failed)?)
+            Arc::new(rest::Rest::new(url, login.as_ref(), &location.variables).map_err(failed)?)
         }
         Kind::S3 { endpoint, bucket, prefix } => {
-            Arc::new(s3::S3::new(endpoint, bucket, prefix).map_err(failed)?)
+            Arc::new(s3::S3::new(endpoint, bucket, prefix, &location.variables).map_err(failed)?)
         }
     })
 }

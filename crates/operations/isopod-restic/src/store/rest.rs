@@ -5,12 +5,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use isopod_aws::http::{Answer, Http};
-use isopod_aws::variable;
 use isopod_http::{Options, basic_authorization};
 use serde::Deserialize;
 
 use super::Store;
-use crate::location::Login;
+use crate::location::{Login, Variables};
 
 const MEDIA_TYPE: &str = "application/vnd.x.restic.rest.v2";
 const RETRIES: u32 = 6;
@@ -30,15 +29,15 @@ struct Listed {
 
 impl Rest {
     /// Reads restic's variables for the login and the CA.
-    pub(crate) fn new(url: &str, login: Option<&Login>) -> io::Result<Self> {
+    pub(crate) fn new(url: &str, login: Option<&Login>, variables: &Variables) -> io::Result<Self> {
         let mut options = Options::from_environment();
-        options.authority_files.extend(variable("RESTIC_CACERT").map(Into::into));
+        options.authority_files.extend(variables.get("RESTIC_CACERT").map(Into::into));
         let mut http = Http::with_options(options, None, None, false).map_err(io::Error::other)?;
         http.retries = RETRIES;
 
         let from_environment = || {
-            let password = variable("RESTIC_REST_PASSWORD").unwrap_or_default();
-            variable("RESTIC_REST_USERNAME").map(|user| basic_authorization(&user, &password))
+            let password = variables.get("RESTIC_REST_PASSWORD").unwrap_or_default();
+            variables.get("RESTIC_REST_USERNAME").map(|user| basic_authorization(&user, &password))
         };
         let given = login.map(|login| basic_authorization(&login.user, &login.password));
         Ok(Self { http, url: url.to_owned(), authorization: given.or_else(from_environment) })

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use isopod_aws::http::Answer;
-use isopod_aws::{Arguments, Aws, Bucket, Call, variable};
+use isopod_aws::{Arguments, Aws, Bucket, Call};
 use isopod_http::encode;
 use serde::Deserialize;
 
 use super::Store;
+use crate::location::Variables;
 
 /// The region that servers without regions expect in a signature.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -27,14 +28,15 @@ pub(crate) struct S3 {
 }
 
 /// The `AWS_*` variables, and the region that the endpoint's name implies.
-struct Environment {
+struct Environment<'a> {
+    variables: &'a Variables,
     region: String,
     retries: Option<u32>,
 }
 
-impl Arguments for Environment {
+impl Arguments for Environment<'_> {
     fn text(&mut self, name: &str, variables: &[&str]) -> Option<String> {
-        variables.iter().find_map(|name| variable(name)).or_else(|| match name {
+        variables.iter().find_map(|name| self.variables.get(name)).or_else(|| match name {
             "region" => Some(self.region.clone()),
             "max_retries" => self.retries.map(|count| count.to_string()),
             _ => None,
@@ -68,9 +70,15 @@ fn region_in(answer: &Answer) -> Option<String> {
 }
 
 impl S3 {
-    pub(super) fn new(endpoint: &str, bucket: &str, prefix: &str) -> io::Result<Self> {
+    pub(super) fn new(
+        endpoint: &str,
+        bucket: &str,
+        prefix: &str,
+        variables: &Variables,
+    ) -> io::Result<Self> {
         let connect = |retries| {
-            let mut environment = Environment { region: region_of(endpoint).to_owned(), retries };
+            let mut environment =
+                Environment { variables, region: region_of(endpoint).to_owned(), retries };
             Aws::new(&mut environment).map_err(io::Error::other)
         };
         let bucket = encode(bucket);

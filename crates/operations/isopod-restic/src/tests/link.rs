@@ -29,7 +29,9 @@ impl Arguments for Keys {
 
 fn rest(address: SocketAddr) -> Arc<dyn Store> {
     let login = Login { user: "me".into(), password: "secret".into() };
-    let mut store = Rest::new(&format!("http://{address}/repo/"), Some(&login)).expect("a client");
+    let mut store =
+        Rest::new(&format!("http://{address}/repo/"), Some(&login), &Default::default())
+            .expect("a client");
     store.http.min_wait = WAIT;
     Arc::new(store)
 }

@@ -76,7 +76,12 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     state.end_restore(&transfers::parts(project));
     start().with_context(|| format!("the data is restored, but {project} does not start"))?;
     drop(lock);
-    passwords::restore_on_engine(engine, project, &saved.record()?, saved.has_all_data()?)?;
+    passwords::restore_on_engine(
+        request.session,
+        project,
+        &saved.record()?,
+        saved.has_all_data()?,
+    )?;
     damage.report()
 }
 

@@ -254,6 +254,9 @@ impl Request<'_> {
         let gaps = &self.session.manifest.gaps;
         gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
         outline.agree(self.is_confirmed || self.state.is_none())?;
+        if self.state.is_some() {
+            self.session.settings.record(|_| {})?;
+        }
         Ok(self.state)
     }
 }
