@@ -5,7 +5,7 @@
 //! a file or an address.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,17 +18,10 @@ use crate::process::{RunMode, execute};
 use crate::reply::Failure;
 use crate::server::Dashboard;
 
-const COMPOSE_FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
-
 /// The service that a command works on, which decides the settings that it gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Subject {
     Machine,
-    /// A change to a compose project, which may take long.
-    Project,
-    /// A question about a compose project.
-    ProjectQuery,
     /// A backup or a restore, which may take long.
     Backup,
     /// A question about the backup repository.
@@ -41,13 +34,10 @@ enum Subject {
 impl Subject {
     fn run_mode(self) -> RunMode {
         match self {
-            Self::Project | Self::Backup => RunMode::Detached,
-            Self::Machine
-            | Self::ProjectQuery
-            | Self::BackupQuery
-            | Self::Cluster
-            | Self::Store
-            | Self::Plan => RunMode::Attached,
+            Self::Backup => RunMode::Detached,
+            Self::Machine | Self::BackupQuery | Self::Cluster | Self::Store | Self::Plan => {
+                RunMode::Attached
+            }
         }
     }
 }
@@ -59,26 +49,10 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("explain", Subject::Machine, &["output"]),
     ("host status", Subject::Machine, &["output"]),
     ("status", Subject::Machine, &["output"]),
-    ("compose start", Subject::Project, &["project-name", "cluster", "namespace"]),
-    ("compose stop", Subject::Project, &["project-name", "cluster", "namespace"]),
-    ("compose restart", Subject::Project, &["project-name", "cluster", "namespace"]),
-    ("compose down --remove-orphans --accept=stop", Subject::Project, &["project-name"]),
-    ("rollback", Subject::Project, &["project-name", "cluster", "namespace", "wait"]),
-    ("releases", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "log"]),
-    ("env ls", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),
-    ("env set", Subject::Project, &["project-name", "cluster", "namespace", "no-release"]),
-    ("env unset", Subject::Project, &["project-name", "cluster", "namespace", "no-release"]),
-    ("jobs ls", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),
-    ("jobs runs", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),
-    ("jobs run --detach", Subject::Project, &["project-name", "cluster", "namespace"]),
     ("proxy logs --errors", Subject::Machine, &["output", "tail"]),
     ("backup list", Subject::BackupQuery, &["format"]),
     ("backup create", Subject::Backup, &[]),
-    (
-        "restore",
-        Subject::Backup,
-        &["dry-run", "yes", "project", "cluster", "volume", "namespace", "claim"],
-    ),
+    ("restore", Subject::Backup, &["dry-run", "yes", "project", "volume", "namespace", "claim"]),
     ("kube-report", Subject::Cluster, &[]),
     ("kubectl get", Subject::Cluster, &["output", "namespace"]),
     ("kubectl replace -f -", Subject::Cluster, &["namespace", "dry-run"]),
@@ -143,23 +117,10 @@ impl Invocation {
             // The operands are keys.
             Subject::Store => true,
             Subject::Plan => self.operands.is_empty(),
-            Subject::Project | Subject::ProjectQuery => self.names_project_and_no_path(),
             Subject::Machine | Subject::Backup | Subject::BackupQuery | Subject::Cluster => {
                 !has_url
             }
         }
-    }
-
-    /// Compose commands also take a directory or a Git URL, and would read the project from there.
-    fn names_project_and_no_path(&self) -> bool {
-        let is_name = |word: &String| !word.starts_with('.') && !word.contains(['/', ':']);
-        self.flags.contains_key("project-name") && self.operands.iter().all(is_name)
-    }
-
-    /// Returns whether a project's command may be for the cluster. To be safe, every value of
-    /// `--cluster` except `false` counts.
-    fn has_cluster_flag(&self) -> bool {
-        self.flags.get("cluster").is_some_and(|value| value != "false")
     }
 
     /// Refuses to restore a part of a cluster if `--kubeconfig` or `--context` chose the page's
@@ -167,10 +128,8 @@ impl Invocation {
     /// machine's cluster, which may be a different one.
     fn check_restore(&self, options: &Options) -> Result<(), Failure> {
         let has = |flag: &str| self.flags.contains_key(flag);
-        let is_engine_only = (has("project") || has("volume"))
-            && !has("namespace")
-            && !has("claim")
-            && !has("cluster");
+        let is_engine_only =
+            (has("project") || has("volume")) && !has("namespace") && !has("claim");
         let names_cluster = options.kubeconfig.is_some() || options.context.is_some();
         if self.command == "restore" && names_cluster && !is_engine_only {
             return Err(Failure::refused(
@@ -184,9 +143,8 @@ impl Invocation {
     fn arguments(&self, subject: Subject, options: &Options) -> Vec<String> {
         let mut words: Vec<String> = self.command.split(' ').map(str::to_owned).collect();
         words.extend(self.flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
-        let is_for_cluster = subject == Subject::Cluster || self.has_cluster_flag();
         match (subject, &options.context, &options.plan) {
-            (_, Some(context), _) if is_for_cluster => words.push(format!("--context={context}")),
+            (Subject::Cluster, Some(context), _) => words.push(format!("--context={context}")),
             (Subject::Plan, _, Some(plan)) => words.push(format!("-plan={}", plan.display())),
             _ => {}
         }
@@ -208,33 +166,7 @@ pub(crate) fn isopod(dashboard: &Dashboard) -> Command {
     command.env_remove("ISOPOD_HOST").env("DOCKER_HOST", dashboard.engine.0.endpoint.to_string());
     command.envs(options.kubeconfig.iter().map(|path| ("KUBECONFIG", path)));
     command.envs(options.endpoints.iter().map(|list| ("ETCDCTL_ENDPOINTS", list)));
-    // These describe the project of the shell in which the dashboard was started.
-    for name in ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "COMPOSE_PROFILES", "COMPOSE_ENV_FILES"] {
-        command.env_remove(name);
-    }
     command
-}
-
-/// Fails if a directory has a compose file, which compose would take for the project's definition.
-fn refuse_compose_file(directory: &Path) -> Result<(), Failure> {
-    // Compose runs as the same user, so it cannot read a file that cannot be examined here.
-    let found = COMPOSE_FILES.iter().map(|name| directory.join(name)).find(|file| file.is_file());
-    let Some(file) = found else { return Ok(()) };
-    Err(Failure::refused(format!(
-        "{} would be taken for this project's file: move it, or run isopod compose in the \
-         project's directory",
-        file.display()
-    )))
-}
-
-/// Returns `~/.kube/config` if the page shows its cluster. Compose commands never read that file by
-/// themselves, and would change this machine's cluster in its place.
-fn implicit_kubeconfig(options: &Options) -> Option<PathBuf> {
-    let is_named = options.kubeconfig.is_some()
-        || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-    let path = std::env::home_dir()?.join(".kube/config");
-    // `Config::load` applies the same test, so the page and the command choose the same cluster.
-    (!is_named && path.exists()).then_some(path)
 }
 
 /// Runs a command and returns its standard output. Its standard error is a failure's message.
@@ -265,16 +197,6 @@ async fn run_allowed(
         Subject::Plan => {
             let directory = options.plan.as_deref().and_then(Path::parent);
             command.current_dir(directory.ok_or_else(|| Failure::bad_request("no --plan given"))?);
-        }
-        // Without a file, a project is read from the labels of its containers. Nobody can put a
-        // Dockerfile or .env into /proc, but compose also searches the directories above.
-        Subject::Project | Subject::ProjectQuery => {
-            refuse_compose_file(Path::new("/"))?;
-            command.current_dir("/proc");
-            if invocation.has_cluster_flag() {
-                dashboard.cluster.check_unchanged().await?;
-                command.envs(implicit_kubeconfig(options).map(|path| ("KUBECONFIG", path)));
-            }
         }
         Subject::Backup => invocation.check_restore(options)?,
         // The page polls, so ssh must not ask on the terminal for an SFTP repository's login.
@@ -329,30 +251,7 @@ mod tests {
             (r#"{"command": "kv del --prefix"}"#, None),
             (r#"{"command": "infra apply"}"#, None),
             (r#"{"command": "explain", "operands": ["http://127.0.0.1:1"]}"#, None),
-            (r#"{"command": "kubectl get", "flags": {"output": "go-template-file=/x"}}"#, None),
-            (r#"{"command": "compose start", "flags": {"file": "/x"}}"#, None),
-            (
-                r#"{"command": "rollback", "flags": {"project-name": "a", "cluster": "true"}, "operands": ["7"]}"#,
-                Some("rollback|--cluster=true|--project-name=a|--context=lab|--|7"),
-            ),
-            (
-                r#"{"command": "rollback", "flags": {"project-name": "a", "cluster": "false"}}"#,
-                Some("rollback|--cluster=false|--project-name=a"),
-            ),
-            (r#"{"command": "rollback", "flags": {"project-name": "a", "data": "true"}}"#, None),
-            (
-                r#"{"command": "rollback", "flags": {"project-name": "a"}, "operands": ["/x"]}"#,
-                None,
-            ),
-            (r#"{"command": "env set", "operands": ["KEY"]}"#, None),
-            (
-                r#"{"command": "releases", "flags": {"project-name": "a", "cluster": "true", "log": "7"}}"#,
-                Some("releases|--cluster=true|--log=7|--project-name=a|--context=lab"),
-            ),
-            (
-                r#"{"command": "releases", "flags": {"project-name": "a"}, "operands": ["me@host:a"]}"#,
-                None,
-            ),
+            (r#"{"command": "rollback", "flags": {"project-name": "a"}}"#, None),
             (r#"{"command": "cluster volumes list"}"#, Some("cluster|volumes|list|--context=lab")),
             (r#"{"command": "cluster volumes promote", "operands": ["a/a", "b"]}"#, None),
         ] {
@@ -370,21 +269,12 @@ mod tests {
             (r#"{"command": "restore", "flags": {"namespace": "shop"}}"#, false),
             (r#"{"command": "restore", "flags": {"volume": "db", "claim": "a/b"}}"#, false),
             (r#"{"command": "restore"}"#, false),
-            (r#"{"command": "restore", "flags": {"project": "a", "cluster": "true"}}"#, false),
             (r#"{"command": "backup create"}"#, true),
         ] {
             let invocation: Invocation = serde_json::from_str(request).expect("a request");
             assert_eq!(invocation.check_restore(&named).is_ok(), is_allowed, "{request}");
             assert!(invocation.check_restore(&Options::default()).is_ok(), "{request}");
         }
-    }
-
-    #[test]
-    fn a_stray_compose_file_is_refused() {
-        let directory = tempfile::tempdir().expect("a directory");
-        assert!(refuse_compose_file(directory.path()).is_ok());
-        std::fs::write(directory.path().join("compose.yml"), "").expect("a file");
-        assert!(refuse_compose_file(directory.path()).is_err());
     }
 
     #[test]

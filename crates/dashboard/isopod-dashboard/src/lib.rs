@@ -1,6 +1,6 @@
 //! `isopod dashboard`: serves the page in `../web` on loopback, and relays its requests to the
-//! user's engine, cluster and commands. It also keeps the applications that the page
-//! deploys, and reads the files of volumes.
+//! site's API, and to the user's engine, cluster and commands. It also uploads the projects that
+//! the page deploys, and reads the files of volumes.
 //!
 //! ```
 //! assert_eq!(isopod_dashboard::main(vec!["dashboard".into(), "--help".into()]), 0);
@@ -18,6 +18,7 @@ mod process;
 mod reply;
 mod server;
 mod services;
+mod site;
 mod streams;
 
 use std::ffi::OsString;

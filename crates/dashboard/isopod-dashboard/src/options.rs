@@ -63,6 +63,16 @@ impl Options {
             applications: path("applications")?.unwrap_or_else(default_applications),
         })
     }
+
+    /// Returns `~/.kube/config` if the page shows its cluster. The site's server never reads that file by
+    /// itself, and would change this machine's cluster in its place.
+    pub(crate) fn implicit_kubeconfig(&self) -> Option<PathBuf> {
+        let is_named = self.kubeconfig.is_some()
+            || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        let path = std::env::home_dir()?.join(".kube/config");
+        // `Config::load` applies the same test, so the page and the server choose the same cluster.
+        (!is_named && path.exists()).then_some(path)
+    }
 }
 
 fn default_applications() -> PathBuf {

@@ -50,7 +50,7 @@ impl Failure {
     }
 
     /// Passes on a service's refusal. Status 401 is reserved for the dashboard's own session.
-    fn refusal(status: u16, message: String) -> Self {
+    pub(crate) fn refusal(status: u16, message: String) -> Self {
         let status = StatusCode::from_u16(status).ok().filter(|status| status.as_u16() != 401);
         Self::new(status.unwrap_or(StatusCode::FORBIDDEN), message)
     }

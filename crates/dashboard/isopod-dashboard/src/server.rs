@@ -21,6 +21,7 @@ use crate::jobs::Jobs;
 use crate::options::Options;
 use crate::reply::{self, Failure, Request, Response};
 use crate::services::{Cluster, Engine};
+use crate::site::{self, PrivateServer};
 use crate::streams::{self, Source};
 use crate::{certificates, commands, deploy, files};
 
@@ -33,6 +34,7 @@ pub(crate) struct Dashboard {
     pub(crate) options: Options,
     pub(crate) engine: Engine,
     pub(crate) cluster: Cluster,
+    pub(crate) private_server: PrivateServer,
     pub(crate) command_slots: Semaphore,
     /// Held while an application is previewed or deployed.
     pub(crate) deployment: Mutex<()>,
@@ -52,6 +54,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let dashboard = Arc::new(Dashboard {
         engine: Engine::new(&options),
         cluster: Cluster::new(&options),
+        private_server: PrivateServer::default(),
         command_slots: Semaphore::new(MAX_COMMANDS),
         deployment: Mutex::default(),
         jobs: Jobs::default(),
@@ -99,6 +102,7 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
     let (name, path) = route.split_at(route.find('/').unwrap_or(route.len()));
     match name {
         "session" => Ok(reply::json(&dashboard.describe().await)),
+        "site" => site::call(&dashboard, method, path, read_body(request).await?).await,
         "engine" => {
             let body = read_body(request).await?;
             Ok(reply::opaque(dashboard.engine.send(method, path, body).await?))
@@ -128,6 +132,7 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
         "files" if method == Method::POST => {
             files::read(&dashboard, read_json(request).await?).await
         }
+        "site-stream" => streams::follow(dashboard, Source::Site(path.into()), request),
         "engine-stream" => streams::follow(dashboard, Source::Engine(path.into()), request),
         "engine-exec" => streams::follow(dashboard, Source::EngineExec(path.into()), request),
         "cluster-stream" => streams::follow(dashboard, Source::Cluster(path.into()), request),
@@ -166,6 +171,7 @@ impl Dashboard {
             "version": isopod_base::version::current(),
             "engine": self.engine.0.endpoint.to_string(),
             "cluster": self.cluster.describe().await,
+            "context": self.options.context,
             "plan": plan,
         })
     }

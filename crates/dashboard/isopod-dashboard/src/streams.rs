@@ -19,6 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::reply::{self, Failure, Request, Response};
 use crate::server::Dashboard;
+use crate::site;
 
 const STREAM_PROTOCOL: &str = "isopod";
 const EXEC_PROTOCOL: &str = "v4.channel.k8s.io";
@@ -28,6 +29,8 @@ type Sender = websocket::Sender<TokioIo<Upgraded>>;
 
 /// The request that feeds a stream.
 pub(crate) enum Source {
+    /// A `GET` of the site's API.
+    Site(String),
     /// A `GET` of the engine.
     Engine(String),
     /// A `GET` of the API server.
@@ -85,6 +88,9 @@ async fn relay(
 ) -> Result<(), Failure> {
     let engine = &dashboard.engine.0;
     let mut body = match source {
+        Source::Site(route) => Body::Engine(
+            site::send(dashboard, Method::GET, &route, Bytes::new()).await?.into_body(),
+        ),
         Source::Engine(path) => {
             Body::Engine(engine.stream(Method::GET, &path, &[], Payload::Empty).await?.into_body())
         }

@@ -36,14 +36,26 @@ export async function sessionKey(): Promise<string> {
 
 export function accessTests(): void {
   scenario("a request without the token is refused on every route", "overview", async () => {
-    for (const route of ["session", "engine/containers/json", "cluster/api/v1/pods", "nothing"]) {
+    for (const route of [
+      "session",
+      "site/engine/v1/apps",
+      "engine/containers/json",
+      "cluster/api/v1/pods",
+      "nothing",
+    ]) {
       assert.equal(await statusOf(`/api/${route}`, {}), 401, route);
       assert.equal(await statusOf(`/api/${route}`, { Authorization: "Bearer 00" }), 401, route);
     }
     for (const route of ["login", "command", "engine/containers/scratchpad/stop"]) {
       assert.equal(await statusOf(`/api/${route}`, {}, {}), 401, route);
     }
-    for (const route of ["engine-stream", "engine-exec", "cluster-stream", "cluster-exec"]) {
+    for (const route of [
+      "site-stream",
+      "engine-stream",
+      "engine-exec",
+      "cluster-stream",
+      "cluster-exec",
+    ]) {
       assert.equal(await statusOf(`/api/${route}/events`, HANDSHAKE), 401, route);
     }
   });

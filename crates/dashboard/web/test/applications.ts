@@ -87,6 +87,13 @@ async function variables(place: Place): Promise<void> {
   assert.deepEqual(await stored(), []);
 }
 
+async function scale(): Promise<void> {
+  await follow("Overview");
+  await confirm("Scale service web", 2);
+  await see("2 of 2", card("Services"));
+  await confirm("Scale service web", 1);
+}
+
 async function releasedVariable(): Promise<void> {
   await pushGallery();
   await page.reload();
@@ -117,7 +124,7 @@ async function restore(place: Place): Promise<void> {
   await configureBackups();
   await inWeb("echo saved >/photos/cat");
   await follow("Backups");
-  await confirm("Back up this machine");
+  await confirm("Back up application gallery");
   await inWeb("echo later >/photos/cat");
 
   await confirm("Stop application gallery");
@@ -152,7 +159,7 @@ export function applicationTests(): void {
   });
 
   scenario("an application on the engine is watched and rolled back", "", () =>
-    exercise("engine", overview, rollback, variables),
+    exercise("engine", overview, rollback, variables, scale),
   );
 
   if (!process.env.DASHBOARD_LONG) return;
@@ -162,6 +169,6 @@ export function applicationTests(): void {
   );
 
   scenario("an application on the cluster is operated from its page", "", () =>
-    exercise("cluster", overview, rollback, variables, restore, jobs),
+    exercise("cluster", overview, rollback, variables, scale, restore, jobs),
   );
 }

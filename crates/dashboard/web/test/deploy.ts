@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { configureBackups, isopod, visit } from "./harness";
 import {
   card,
@@ -81,7 +81,7 @@ async function downloaded(name: string): Promise<string> {
 
 export function deployTests(): void {
   if (!process.env.DASHBOARD_LONG) return;
-  scenario("a compose file is deployed, kept from a crash, and rolled back", "deploy", async () => {
+  scenario("a compose file is deployed, and kept from a crash", "deploy", async () => {
     await type("Name", "notes");
     await type("Definition", NOTES.replace("environment", "enviroment"));
     await press("Check and preview");
@@ -93,7 +93,7 @@ export function deployTests(): void {
     await deploy("notes");
 
     await follow("notes");
-    await card("Revisions").waitFor();
+    await card("Definition").waitFor();
     await type("Definition", NOTES.replace("DB_HOST: db", "DB_HOST: bd"));
     await press("Check and preview");
     await see("DB_HOST: bd", card("Review").locator("ins"));
@@ -103,18 +103,82 @@ export function deployTests(): void {
     await see("bad address", page.getByRole("alert"));
     assert.match(await isopod("exec", "notes-app-1", "env"), /DB_HOST=db/);
 
-    await type("Definition", NOTES.replace("DB_HOST: db", "DB_HOST: db, EXTRA: x"));
-    await press("Check and preview");
-    await deploy("notes");
-    await visit(page, "containers");
-    await shoot("containers");
-
-    await visit(page, "deploy/notes");
-    await press("Roll back to revision 1");
-    await deploy("notes");
+    // The editor opens with the release that runs, and not with the one that has failed.
+    await page.reload();
+    assert.equal(await page.getByRole("textbox", { name: "Definition" }).inputValue(), NOTES);
     await visit(page, "containers");
     await see("Running", row("notes-app-1"));
+    await shoot("containers");
+
+    await visit(page, "deploy");
+    await type("Name", "notes");
+    await type("Definition", NOTES);
+    await press("Check and preview");
+    await see("notes exists already", page.getByRole("alert"));
   });
+
+  scenario(
+    "a deployment is followed after a reload, and undone with its data",
+    "deploy",
+    async () => {
+      const diary = (step: string, volume = "pages") => `services:
+  web:
+    image: shop/web:1.4
+    stop_signal: SIGKILL
+    volumes: ["${volume}:/pages", "/run/gate:/gate:ro"]
+    command: sh -c 'echo ${step} >>/pages/steps; exec sleep 99999'
+    healthcheck: { test: "test ! -e /gate/hold", interval: 300ms, retries: 1000 }
+volumes: { ${volume}: {} }
+`;
+      const steps = () => isopod("exec", "diary-web-1", "cat", "/pages/steps");
+      await mkdir("/run/gate");
+      await type("Name", "diary");
+      await type("Definition", diary("first"));
+      await press("Check and preview");
+      await deploy("diary");
+
+      await follow("diary");
+      await card("Definition").waitFor();
+      await type("Definition", diary("first", "renamed"));
+      await press("Check and preview");
+      await see("diary_pages", card("Review").getByRole("alert"));
+
+      await writeFile("/run/gate/hold", "");
+      await type("Definition", diary("second"));
+      await press("Check and preview");
+      await press("Deploy diary");
+      await card("Under way").waitFor();
+      await page.reload();
+      await see("diary-web-1", card("Under way"));
+      await shoot("under-way");
+      await rm("/run/gate/hold");
+      await card("Under way").waitFor({ state: "detached" });
+      assert.equal(await steps(), "first\nsecond");
+
+      await visit(page, "applications/engine/diary/checkpoints");
+      await row("release").getByRole("button").click();
+      await see(/REPLACE +diary_pages/, card("Plan"));
+      await shoot("checkpoints");
+      await confirm(/^Return diary to/);
+      assert.equal(await steps(), "first\nfirst");
+
+      await confirm("Stop application diary");
+      await see("Stopped", page.locator(".page-header"));
+      await follow("Overview");
+      await see("Stopped", card("Services"));
+      await isopod(
+        "down",
+        "-p",
+        "diary",
+        "--volumes",
+        "--accept=stop",
+        "--accept=delete:diary_pages",
+      );
+      await visit(page, "deploy");
+      await row("notes").waitFor();
+      await row("diary").waitFor({ state: "detached" });
+    },
+  );
 
   scenario("nothing is deployed under the name of a cluster's application", "deploy", async () => {
     const project = (service: string) => `services: {${service}: {image: "shop/db:16"}}\n`;
@@ -201,13 +265,14 @@ export function deployTests(): void {
   if (!existsSync("/usr/bin/git")) return;
   scenario("a repository is deployed at the commit that was reviewed", "deploy", async () => {
     const commit = async (version: string) => {
-      const service = `{image: "shop/db:16", network_mode: none, labels: {version: "${version}"}}`;
+      const service = `{image: "shop/db:16", network_mode: none, volumes: ["./pages:/pages:ro"]}`;
+      await writeFile("/run/site/pages/version", version);
       await writeFile("/run/site/compose.yaml", `services: {web: ${service}}\n`);
       const script = "git init -q; git add .; git -c user.name=a -c user.email=a@b commit -qm x";
       execFileSync("sh", ["-ec", script], { cwd: "/run/site" });
     };
-    const version = () => isopod("inspect", "-f", "{{.Config.Labels.version}}", "site-web-1");
-    await mkdir("/run/site");
+    const version = () => isopod("exec", "site-web-1", "cat", "/pages/version");
+    await mkdir("/run/site/pages", { recursive: true });
     await commit("1");
     await type("Name", "site");
     await page.getByRole("combobox", { name: "Source" }).selectOption("git");
@@ -222,5 +287,11 @@ export function deployTests(): void {
     await press("Check and preview");
     await deploy("site");
     await eventually(version, "2");
+
+    // There is one history, with the commits, and a rollback takes the mounted files back too.
+    await visit(page, "applications/engine/site/releases");
+    await see(/^[0-9a-f]{7}$/, card("Releases"));
+    await confirm("Roll back site to release 1");
+    assert.equal(await version(), "1");
   });
 }

@@ -45,13 +45,13 @@ export async function stop(): Promise<void> {
 
 /** The routes that only read, although they are requested with POST. */
 const READING_POSTS = /\/(selfsubjectrulesreviews|files|preview)$/;
-/** The commands that change something. The space after `jobs run` keeps `jobs runs` out. */
-const WRITING_COMMANDS = /undo|del|compose|backup create|rollback|env \w*set|jobs run /;
+const WRITING_COMMANDS = /undo|del|backup create/;
 
 /** Returns whether a request changes something, and so must wait for the user's consent. */
 function isWrite(request: Request): boolean {
   const isHealthCheck = request.postData() === '{"Action":"Health"}';
   if (isHealthCheck || READING_POSTS.test(request.url())) return false;
+  if (request.method() === "PUT" && request.postDataJSON().is_dry_run) return false;
   if (!request.url().endsWith("/api/command")) return request.method() !== "GET";
 
   // A restore writes only with `--yes`.

@@ -1,16 +1,19 @@
-//! Previews and deploys an application, with `isopod up` or `isopod kubectl apply`.
+//! The drafts of the page Deploy. A compose project is uploaded to the site, and the page submits its
+//! `up` there. Manifests have no such API, and go through `isopod kubectl`.
 
 mod namesakes;
 mod record;
+mod upload;
 
 use std::fs;
 use std::io::Read;
 use std::path::Path;
 use std::process::Output;
 
+use isopod_app_api::upload::Up;
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::git::GitError;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::commands;
 use crate::options::Options;
@@ -21,13 +24,24 @@ use record::{Application, Draft, Format};
 
 const TEXT_BYTES_MAX: u64 = 512 << 10;
 
-/// The result of a dry run.
+/// The request for a [`Preview`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct Proposal {
+    draft: Draft,
+    /// Whether the user believes the name to be free.
+    is_new: bool,
+}
+
+/// A draft that was checked.
 #[derive(Serialize)]
 pub(crate) struct Preview {
     /// The draft with its commit and its text, ready to be deployed.
     draft: Draft,
-    /// The commands' account of what would change.
+    /// For manifests: the account of what would change.
     plan: String,
+    /// For a compose project: the terms that deploy the uploaded files.
+    terms: Option<Up>,
 }
 
 impl From<GitError> for Failure {
@@ -41,14 +55,15 @@ pub(crate) fn list(options: &Options) -> Result<Vec<Application>, Failure> {
 }
 
 /// Validates a draft, and changes nothing that is in use.
-pub(crate) async fn preview(dashboard: &Dashboard, mut draft: Draft) -> Result<Preview, Failure> {
+pub(crate) async fn preview(dashboard: &Dashboard, proposal: Proposal) -> Result<Preview, Failure> {
+    let Proposal { mut draft, is_new } = proposal;
     let _turn = dashboard.deployment.lock().await;
-    let application = open(dashboard, &draft).await?;
+    let application = open(dashboard, &draft, is_new).await?;
     let scratch = tempfile::tempdir_in(&application.folder)
         .map_err(FileError::at("write to", &application.folder))?;
     let relative = draft.definition()?.to_owned();
 
-    let (definition, directory) = match &mut draft.git {
+    let definition = match &mut draft.git {
         Some(source) => {
             let repository = application.repository();
             if source.commit.is_empty() {
@@ -56,38 +71,44 @@ pub(crate) async fn preview(dashboard: &Dashboard, mut draft: Draft) -> Result<P
             }
             let tree = repository.export(&source.commit, scratch.path()).await?;
             draft.text = read_definition(&tree, &relative)?;
-            (tree.join(relative), None)
+            if draft.format == Format::Compose {
+                upload::complete_checkout(&application, &source.commit, &tree, &relative)?;
+            }
+            tree.join(relative)
         }
         None => {
-            let file = scratch.path().join(relative);
+            // A compose file lies beside the files that it names. The site runs its own copy of them.
+            let is_compose = draft.format == Format::Compose;
+            let directory = if is_compose { application.files() } else { scratch.path().into() };
+            let file = directory.join(relative);
             files::replace_volatile(&file, draft.text.as_bytes(), 0o600)?;
-            (file, Some(application.files()))
+            file
         }
     };
 
-    let plan = match draft.format {
-        Format::Compose => {
-            let mut words = up(&draft.name, &definition);
-            words.push("--dry-run".to_owned());
-            words.extend(directory.map(|path| format!("--project-directory={}", path.display())));
-            transcript(&isopod(dashboard, &words).await?)
-        }
-        Format::Manifests => plan_manifests(dashboard, &definition).await,
-    };
     // The scratch directory means nothing to the user.
     let hide = |text: String| text.replace(&format!("{}/", scratch.path().display()), "");
-    Ok(Preview { draft, plan: plan.map(hide).map_err(|message| Failure::refused(hide(message)))? })
+    let refused = |message: String| Failure::refused(hide(message));
+    if draft.format == Format::Manifests {
+        let plan = plan_manifests(dashboard, &definition).await.map_err(refused)?;
+        return Ok(Preview { draft, plan: hide(plan), terms: None });
+    }
+
+    let terms = upload::send(&dashboard.options, &application, definition).await;
+    let terms = terms.map_err(|error| refused(isopod_base::chain(error.as_ref()).to_string()))?;
+    application.remember(&draft)?;
+    Ok(Preview { draft, plan: String::new(), terms: Some(terms) })
 }
 
-/// Deploys a draft, and returns the command's output.
+/// Applies manifests, and returns the command's output.
 pub(crate) async fn apply(dashboard: &Dashboard, draft: Draft) -> Result<String, Failure> {
     let _turn = dashboard.deployment.lock().await;
-    let mut application = open(dashboard, &draft).await?;
+    if draft.format == Format::Compose {
+        return Err(Failure::bad_request("the site's API deploys a compose project"));
+    }
+    let mut application = open(dashboard, &draft, false).await?;
     let definition = application.files().join(draft.definition()?);
-    let words = match draft.format {
-        Format::Compose => up(&draft.name, &definition),
-        Format::Manifests => kubectl(dashboard, "apply", &definition),
-    };
+    let words = kubectl(dashboard, "apply", &definition);
 
     application.begin(draft.clone())?;
     match &draft.git {
@@ -102,7 +123,7 @@ pub(crate) async fn apply(dashboard: &Dashboard, draft: Draft) -> Result<String,
 }
 
 /// Opens a draft's application, unless the draft would take over something else.
-async fn open(dashboard: &Dashboard, draft: &Draft) -> Result<Application, Failure> {
+async fn open(dashboard: &Dashboard, draft: &Draft, is_new: bool) -> Result<Application, Failure> {
     let name = &draft.name;
     let application = Application::open(&dashboard.options.applications, name)?;
     if let Some(last) = application.revisions.last()
@@ -114,22 +135,14 @@ async fn open(dashboard: &Dashboard, draft: &Draft) -> Result<Application, Failu
     }
 
     match draft.format {
+        Format::Manifests if is_new && !application.revisions.is_empty() => {
+            return Err(namesakes::taken_by_page(name));
+        }
         Format::Manifests => dashboard.cluster.check_unchanged().await?,
-        Format::Compose => namesakes::refuse(dashboard, &application).await?,
+        Format::Compose => namesakes::refuse(dashboard, &application, is_new).await?,
     }
     application.prepare()?;
     Ok(application)
-}
-
-/// Returns the command that makes a release, which the application's record then lists.
-///
-/// Only with `--wait` does a service that crashes fail the release. Without `--cluster=false`, the
-/// command would follow the name to an application on the cluster, and remove its services.
-fn up(name: &str, file: &Path) -> Vec<String> {
-    let fixed =
-        ["up", "--wait", "--cluster=false", "--build", "--remove-orphans", "--progress=plain"];
-    let own = [format!("--project-name={name}"), format!("--file={}", file.display())];
-    fixed.map(str::to_owned).into_iter().chain(own).collect()
 }
 
 fn kubectl(dashboard: &Dashboard, verb: &str, path: &Path) -> Vec<String> {

@@ -27,22 +27,28 @@ struct SecretList {
 pub(super) async fn refuse(
     dashboard: &Dashboard,
     application: &Application,
+    is_new: bool,
 ) -> Result<(), Failure> {
     let name = &application.name;
     let engine = &dashboard.engine.0;
-    let is_new = application.revisions.is_empty();
     let taken = |reason: String| Err(Failure::refused(format!("{reason}: choose another name")));
 
-    let place = match engine.apps().find(name).await? {
-        Lookup::Known(record) => Some(record.place),
-        _ => None,
-    };
-    match place {
-        Some(Place::Cluster { .. }) => return taken(format!("{name} runs on the cluster")),
-        Some(Place::Elsewhere { host }) => return taken(format!("{name} has moved to {host}")),
-        Some(Place::Engine) | None => {}
+    if let Lookup::Known(record) = engine.apps().find(name).await? {
+        let directory = &record.inventory.directory;
+        let is_own = directory.starts_with(&application.folder);
+        match record.place {
+            Place::Cluster { .. } => return taken(format!("{name} runs on the cluster")),
+            Place::Elsewhere { host } => return taken(format!("{name} has moved to {host}")),
+            Place::Engine if is_own && is_new && record.current.is_some() => {
+                return Err(taken_by_page(name));
+            }
+            Place::Engine if is_own => return Ok(()),
+            // It only has stored variables.
+            Place::Engine if record.releases.is_empty() => {}
+            Place::Engine => return taken(format!("{name} was deployed from {directory:?}")),
+        }
     }
-    if is_new && is_on_cluster(dashboard, name).await? {
+    if is_on_cluster(dashboard, name).await? {
         return taken(format!("{name} runs on the cluster"));
     }
 
@@ -56,13 +62,17 @@ pub(super) async fn refuse(
 
     let volumes = engine.volumes().list(&Default::default()).await?;
     let left = volumes.iter().find(|it| it.labels.get(PROJECT_LABEL) == Some(name));
-    if is_new && let Some(volume) = left {
-        return taken(format!(
-            "the volume {} of another project {name} would be reused",
-            volume.name
-        ));
+    match left.filter(|_| application.revisions.is_empty()) {
+        Some(volume) => {
+            taken(format!("the volume {} of another project {name} would be reused", volume.name))
+        }
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Returns the refusal of a new application whose name the page has deployed already.
+pub(super) fn taken_by_page(name: &str) -> Failure {
+    Failure::refused(format!("{name} exists already: open it in the list, or choose another name"))
 }
 
 async fn is_on_cluster(dashboard: &Dashboard, name: &str) -> Result<bool, Failure> {

@@ -1,4 +1,5 @@
-//! The stored applications: one folder each, with the files in use and the recent revisions.
+//! The page's folder for each application: its files, the last draft of a compose project, and the
+//! recent revisions of manifests. A compose project's history is the site's.
 
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
@@ -7,12 +8,15 @@ use std::path::{Component, Path, PathBuf};
 
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::git::Repository;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::reply::Failure;
 
 const FORMAT: u32 = 1;
 const RECORD: &str = "application.json";
+const DRAFT: &str = "draft.json";
+pub(super) const REPOSITORY: &str = "repository.git";
 const REVISIONS_MAX: usize = 20;
 const NAME_BYTES_MAX: usize = 63;
 
@@ -61,19 +65,24 @@ pub(crate) struct Revision {
     pub(crate) draft: Draft,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Record {
-    version: u32,
-    #[serde(default)]
-    revisions: serde_json::Value,
+    revisions: Vec<Revision>,
+}
+
+#[derive(Deserialize)]
+struct LastDraft {
+    draft: Draft,
 }
 
 /// An application, which may not have been deployed yet.
 #[derive(Debug, Serialize)]
 pub(crate) struct Application {
     pub(crate) name: String,
-    /// The oldest first.
+    /// The oldest first. A compose project has them only from before isopod 0.4.
     pub(crate) revisions: Vec<Revision>,
+    /// The compose project that was last previewed.
+    draft: Option<Draft>,
     #[serde(skip)]
     pub(crate) folder: PathBuf,
 }
@@ -110,32 +119,19 @@ impl Application {
         }
 
         let folder = root.join(name);
-        let path = folder.join(RECORD);
-        let damaged = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
-        let revisions = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            read => {
-                let bytes = read.map_err(FileError::at("read", &path))?;
-                let record: Record = serde_json::from_slice(&bytes).map_err(damaged)?;
-                if record.version > FORMAT {
-                    return Err(Failure::refused(format!(
-                        "{} was written by a newer isopod",
-                        path.display()
-                    )));
-                }
-                serde_json::from_value(record.revisions).map_err(damaged)?
-            }
-        };
-        Ok(Self { name: name.to_owned(), revisions, folder })
+        let revisions = read::<Record>(&folder.join(RECORD))?.map_or(Vec::new(), |it| it.revisions);
+        let draft = read::<LastDraft>(&folder.join(DRAFT))?.map(|it| it.draft);
+        Ok(Self { name: name.to_owned(), revisions, draft, folder })
     }
 
-    /// Returns the applications that have been deployed.
+    /// Returns the applications that have a revision or a draft.
     pub(crate) fn all(root: &Path) -> Result<Vec<Self>, Failure> {
         let entries = match fs::read_dir(root) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             listed => listed.map_err(FileError::at("read", root))?,
         };
-        let recorded = entries.flatten().filter(|entry| entry.path().join(RECORD).exists());
+        let is_known = |folder: PathBuf| [RECORD, DRAFT].iter().any(|it| folder.join(it).exists());
+        let recorded = entries.flatten().filter(|entry| is_known(entry.path()));
         recorded.map(|entry| Self::open(root, &entry.file_name().to_string_lossy())).collect()
     }
 
@@ -146,7 +142,7 @@ impl Application {
 
     /// Returns the bare repository with the commits that have been previewed.
     pub(crate) fn repository(&self) -> Repository {
-        Repository::new(self.folder.join("repository.git"))
+        Repository::new(self.folder.join(REPOSITORY))
     }
 
     /// Creates its folders. Definitions hold passwords, so other users may not enter.
@@ -155,6 +151,12 @@ impl Application {
         created
             .and_then(|()| fs::create_dir_all(self.files()))
             .map_err(FileError::at("create", &self.folder))
+    }
+
+    /// Keeps a draft for the editor.
+    pub(crate) fn remember(&self, draft: &Draft) -> Result<(), FileError> {
+        let file = serde_json::json!({"version": FORMAT, "draft": draft});
+        files::replace(&self.folder.join(DRAFT), file.to_string().as_bytes(), 0o600)
     }
 
     /// Records an attempt before it begins, so that a crash leaves a trace of it.
@@ -182,6 +184,24 @@ impl Application {
     }
 }
 
+/// Reads one of a folder's files, if it exists.
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: u32,
+    }
+
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(FileError::at("read", path))?,
+    };
+    let damaged = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
+    if serde_json::from_slice::<Header>(&bytes).map_err(damaged)?.version > FORMAT {
+        return Err(Failure::refused(format!("{} was written by a newer isopod", path.display())));
+    }
+    serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,6 +221,18 @@ mod tests {
         {
             assert_eq!(draft(path).definition().is_ok(), is_valid, "{path}");
         }
+    }
+
+    #[test]
+    fn a_record_of_version_1_opens() {
+        let root = tempfile::tempdir().expect("a directory");
+        let record = r#"{"version":1,"revisions":[{"number":4,"time":"2026-11-02T10:00:00Z","hasSucceeded":true,
+            "draft":{"name":"shop","format":"compose","text":"","git":{"url":"","reference":"","path":"a.yaml","commit":""}}}]}"#;
+        fs::create_dir(root.path().join("shop")).expect("a folder");
+        fs::write(root.path().join("shop").join(RECORD), record).expect("a file");
+
+        let revisions = Application::all(root.path()).expect("a list").remove(0).revisions;
+        assert_eq!((revisions[0].number, &revisions[0].draft), (4, &draft("a.yaml")));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 // The applications of the engine and of the cluster, in one shape.
 
+import type { AppHealth, Job } from "../../generated/schema";
 import { type Health, severity } from "../health";
 import { certificateOf, clusterCertificates } from "./certificates";
 import { useWorkloads, watch } from "./cluster";
@@ -22,7 +23,6 @@ import {
   workloadHealth,
   workloadImages,
 } from "./objects";
-import { type Job, type ProjectName, projectKey } from "./project-commands";
 import {
   type ApplicationRecord,
   currentRelease,
@@ -33,6 +33,7 @@ import {
 } from "./records";
 import type { ReplicaGroup } from "./replicas";
 import { session } from "./session";
+import { type ProjectName, projectKey, verdicts } from "./site";
 import { type Domain, engineDomains, ingressRoutes } from "./traffic";
 import { hasStatus } from "./transport";
 
@@ -41,6 +42,7 @@ const WORKLOAD_LABEL = "isopod.io/workload";
 const SCHEDULE_LABEL = "io.isopod.compose.schedule";
 const LOOPBACK = /^https:\/\/(127\.0\.0\.1|localhost|\[::1\])(:|$)/;
 const COMPLETED: Health = { tone: "idle", label: "Completed" };
+const STOPPED: Health = { tone: "idle", label: "Stopped" };
 const SCHEDULED: Health = { tone: "idle", label: "On a schedule" };
 
 export interface Service {
@@ -64,6 +66,8 @@ export interface Application extends ProjectName {
   localRecord?: ApplicationRecord;
   services: Service[];
   domains: Domain[];
+  /** The server's verdict, on the engine. It has no data for an application that is down. */
+  verdict?: Live<AppHealth>;
   jobs?: Job[];
   /** The reason why its jobs cannot be listed. */
   jobsError?: Error;
@@ -91,11 +95,13 @@ export function useApplications(): Live<Application[]> {
   return { data, error: places.find(({ data, error }) => data && error)?.error };
 }
 
-export function useEngineApplications(): Live<Application[]> {
+/** With `only`, the server judges no other application, so only that one is returned. */
+export function useEngineApplications(only?: string): Live<Application[]> {
   const all = useLive(containers);
   const records = useLive(engineRecords);
   const domains = useLive(all.data && engineDomains);
-  if (!all.data || !isSettled(records) || !isSettled(domains)) {
+  const judged = useLive(all.data && verdicts(only));
+  if (!all.data || ![records, domains, judged].every(isSettled)) {
     return { error: all.error };
   }
 
@@ -108,16 +114,23 @@ export function useEngineApplications(): Live<Application[]> {
     const localRecord = entry && "place" in entry ? entry : undefined;
     const record = localRecord?.place === "engine" ? localRecord : undefined;
     const members = all.data?.filter((one) => projectOf(one) === name && serviceOf(one)) ?? [];
+    const verdict = { data: judged.data?.find((one) => one.name === name), error: judged.error };
+    const services = engineServices(members, record);
+    // A container that had to be killed at a stop has not failed.
+    const atRest = (one: Service) =>
+      one.health.tone === "bad" ? { ...one, health: STOPPED } : one;
     return {
       name,
+      verdict,
       record,
       unreadable: entry && "unreadable" in entry ? entry.unreadable : undefined,
       localRecord,
-      services: engineServices(members, record),
+      services: verdict.data?.state === "stopped" ? services.map(atRest) : services,
       domains: domains.data?.filter(({ route }) => route.startsWith(`${name}/`)) ?? [],
     };
   };
-  return { data: [...names].map(describe), error: all.error ?? records.error ?? domains.error };
+  const data = [...names].filter((name) => !only || name === only).map(describe);
+  return { data, error: all.error ?? records.error ?? domains.error };
 }
 
 function engineServices(members: Container[], record?: ApplicationRecord): Service[] {

@@ -1,5 +1,7 @@
-// The applications that the dashboard deploys, and their revisions.
+// The drafts of the page Deploy. Only manifests have revisions: a compose project has releases.
 
+import type { Up } from "../../generated/schema";
+import { type Plan, plan, submit, textOf } from "./changes";
 import { poll } from "./live";
 import { request } from "./transport";
 
@@ -29,22 +31,30 @@ export interface Application {
   name: string;
   /** The oldest first. */
   revisions: Revision[];
+  /** The compose project that was last previewed. */
+  draft: Draft | null;
 }
 
 export interface Preview {
   draft: Draft;
-  plan: string;
+  /** For manifests only the text. */
+  plan: Plan | string;
 }
 
 export const applications = poll("applications", 5000, (signal) =>
   request<Application[]>("applications", { signal }),
 );
 
-export function preview(draft: Draft): Promise<Preview> {
-  return request("preview", { method: "POST", body: draft });
+export async function preview(draft: Draft, isNew: boolean): Promise<Preview> {
+  type Answer = { draft: Draft; plan: string; terms: Up | null };
+  const answer = await request<Answer>("preview", { method: "POST", body: { draft, isNew } });
+  if (!answer.terms) return answer;
+  const order = { project: { name: draft.name }, change: { up: answer.terms } };
+  return { draft: answer.draft, plan: await plan(order) };
 }
 
-/** Returns the output of the command. */
-export function deploy(draft: Draft): Promise<string> {
-  return request("deploy", { method: "POST", body: draft });
+/** Returns the output of the deployment. */
+export async function deploy({ draft, plan }: Preview): Promise<string> {
+  if (typeof plan === "string") return request("deploy", { method: "POST", body: draft });
+  return textOf((await submit(plan.order)).events);
 }

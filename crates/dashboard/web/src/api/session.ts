@@ -8,6 +8,8 @@ export interface Session {
   /** The engine's socket. */
   engine: string;
   cluster: { server: string; namespace: string } | null;
+  /** The value of `--context`. */
+  context: string | null;
   plan: { path: string; modified: number | null } | null;
 }
 

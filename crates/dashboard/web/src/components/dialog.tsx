@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { LossError, Outcome, submit as submitChange } from "../api/changes";
 import { refresh } from "../api/live";
 import { type Permission, useRights } from "../api/permissions";
 import { Icon, type IconName } from "./icon";
@@ -79,12 +80,20 @@ export function showDialog(title: string, content: ComponentChildren): void {
 }
 
 async function perform(action: Action, amount: number): Promise<void> {
-  await action.run(amount).finally(refresh);
-  if (action.done) setToast({ text: action.done });
+  const result = await action.run(amount).finally(refresh);
+  const warnings = result instanceof Outcome ? result.warnings : [];
+  if (action.done) setToast({ text: [action.done, ...warnings].join(" ") });
 }
 
-function showFailure({ verb, subject }: Action, error: Error): void {
-  showDialog(`Cannot ${verb.toLowerCase()} ${subject}`, <Notice>{error.message}</Notice>);
+/** Reports a failure, or asks about the losses for which the server has refused an action. */
+function showFailure(action: Action, error: Error): void {
+  if (error instanceof LossError) {
+    const run = () => submitChange(error.accepted());
+    begin({ ...action, warning: error.message, isDestructive: true, amount: undefined, run });
+  } else {
+    const title = `Cannot ${action.verb.toLowerCase()} ${action.subject}`;
+    showDialog(title, <Notice>{error.message}</Notice>);
+  }
 }
 
 function Confirmation({ action }: { action: Action }) {

@@ -1,6 +1,7 @@
 // The backups in the configured repository, and restoring a part of one.
 
 import { useState } from "preact/hooks";
+import type { BackupSummary } from "../../generated/schema";
 import { watch } from "../api/cluster";
 import { containers, diskUsage, projectOf } from "../api/engine";
 import { poll, useLive } from "../api/live";
@@ -16,34 +17,29 @@ import { useTask } from "../components/task";
 import { count, formatAge, formatBytes } from "../format";
 import { href } from "../router";
 
-export interface Backup {
-  id: string;
-  time: string;
-  host: string;
+/** An entry of `isopod backup list`. */
+interface Listed extends Pick<BackupSummary, "id" | "time" | "host"> {
   complete: boolean;
-  /** The only project in it, if `up --backup` has taken it. */
-  project?: string | null;
   sizeBytes: number;
 }
 
 /** A part of a backup. `scope` is one of `SCOPES`. */
 interface Part {
   scope: string;
-  isOnCluster?: boolean;
   name: string;
 }
 
 /** A restore, and the account of its dry run. */
-export interface Plan {
+interface Plan {
   id: string;
   part: Part;
   text: string;
 }
 
-export const NO_REPOSITORY: Advice = {
+const NO_REPOSITORY: Advice = {
   title: "No backup repository can be opened",
-  text: "Name one and its password file in /etc/isopod/backup.yaml, and create it.",
-  command: "isopod backup init",
+  text: "If the site has one, check its address and its disk. Otherwise set one up.",
+  command: "isopod site backups set --help",
 };
 
 /** The flags of `isopod restore` that choose a part. */
@@ -54,12 +50,13 @@ const SCOPES = {
   claim: "Claim, as NAMESPACE/NAME",
 };
 
-export const backups = poll("backups", 60_000, async (signal): Promise<Backup[]> => {
+const backups = poll("backups", 60_000, async (signal): Promise<BackupSummary[]> => {
   const invocation = { command: "backup list", flags: { format: "json" } };
-  return JSON.parse(await runCommand(invocation, signal));
+  const all: Listed[] = JSON.parse(await runCommand(invocation, signal));
+  return all.map((it) => ({ ...it, is_complete: it.complete, size_bytes: it.sizeBytes }));
 });
 
-export const BACK_UP: Action = {
+const BACK_UP: Action = {
   verb: "Back up",
   icon: "backups",
   subject: "this machine",
@@ -68,21 +65,19 @@ export const BACK_UP: Action = {
   run: () => runCommand({ command: "backup create" }),
 };
 
-export const BACKUP_COLUMNS: Column<Backup>[] = [
+export const BACKUP_COLUMNS: Column<BackupSummary>[] = [
   {
     title: "Taken",
     value: ({ time }) => -Date.parse(time),
-    render: ({ id, time }) => (
-      <NameLink href={href("backups", id)} name={new Date(time).toLocaleString()} />
-    ),
+    render: ({ id, time }) => <NameLink href={href("backups", id)} name={formatTime(time)} />,
   },
   {
     title: "Status",
     width: "150px",
-    render: ({ complete }) => (
+    render: ({ is_complete }) => (
       <Status
         health={
-          complete ? { tone: "good", label: "Complete" } : { tone: "bad", label: "Incomplete" }
+          is_complete ? { tone: "good", label: "Complete" } : { tone: "bad", label: "Incomplete" }
         }
       />
     ),
@@ -94,10 +89,16 @@ export const BACKUP_COLUMNS: Column<Backup>[] = [
     title: "Size",
     width: "110px",
     kind: "number",
-    value: ({ sizeBytes }) => sizeBytes,
-    render: ({ sizeBytes }) => formatBytes(sizeBytes),
+    value: ({ size_bytes }) => size_bytes,
+    render: ({ size_bytes }) => formatBytes(size_bytes),
   },
 ];
+
+/** Returns a time that wraps only after its date. */
+function formatTime(time: string): string {
+  const date = new Date(time);
+  return `${date.toLocaleDateString()} ${date.toLocaleTimeString().replaceAll(" ", "\u00a0")}`;
+}
 
 export function BackupFailure() {
   const status = useLive(machineStatus).data?.find(({ part }) => part === "backup");
@@ -145,29 +146,25 @@ function useSuggestions(): Record<string, string[]> {
 function restore(id: string, part: Part, flag: "dry-run" | "yes"): Promise<string> {
   return runCommand({
     command: "restore",
-    flags: {
-      [part.scope]: part.name,
-      [flag]: "true",
-      ...(part.isOnCluster && { cluster: "true" }),
-    },
+    flags: { [part.scope]: part.name, [flag]: "true" },
     operands: [id],
   });
 }
 
-export async function planRestore(id: string, part: Part): Promise<Plan> {
+async function planRestore(id: string, part: Part): Promise<Plan> {
   return { id, part, text: await restore(id, part, "dry-run") };
 }
 
-export function PlanCard({ plan, onRestored }: { plan: Plan; onRestored?(): void }) {
+function PlanCard({ plan }: { plan: Plan }) {
   const { id, part, text } = plan;
   const action: Action = {
     verb: "Restore",
     icon: "undo",
     subject: `${part.scope} ${part.name}`,
-    warning: `Whatever was written since the backup is lost where the plan says REPLACE or REMOVE.\n\n${text}`,
+    warning: `Whatever was written since backup ${id.slice(0, 8)} is lost where the plan says REPLACE or REMOVE.\n\n${text}`,
     isDestructive: true,
     done: `Restored ${part.scope} ${part.name}.`,
-    run: () => restore(id, part, "yes").then(onRestored),
+    run: () => restore(id, part, "yes"),
   };
   return (
     <Card title="Plan" aside={<ActionButtons actions={[action]} />}>

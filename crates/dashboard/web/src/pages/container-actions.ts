@@ -1,7 +1,7 @@
 // Actions on containers and on compose projects.
 
+import { submit } from "../api/changes";
 import { type Container, callEngine, containerName, isActive } from "../api/engine";
-import { runCommand } from "../api/transport";
 import type { Action } from "../components/dialog";
 import { count } from "../format";
 
@@ -65,10 +65,17 @@ export function containerActions(container: Container): Action[] {
   );
 }
 
-/** The commands of compose follow `depends_on`, which the engine does not know. */
-export function projectActions(project: string, containers: Container[]): Action[] {
-  return actionsOn(`project ${project}`, containers, (verb) => {
-    const command = `compose ${verb === "delete" ? "down --remove-orphans --accept=stop" : verb}`;
-    return runCommand({ command, flags: { "project-name": project } });
-  });
+/** The site follows `depends_on`, which the engine does not know. */
+export function projectActions(name: string, containers: Container[]): Action[] {
+  const changes = {
+    start: { start: {} },
+    restart: { restart: {} },
+    stop: { stop: {} },
+    delete: { down: { remove_orphans: true } },
+  };
+  // The question before a deletion has named this loss.
+  const losses = [{ id: "stop", text: "" }];
+  return actionsOn(`project ${name}`, containers, (verb) =>
+    submit({ project: { name }, change: changes[verb], losses }),
+  );
 }

@@ -1,8 +1,10 @@
-// Deploys a compose file or manifests from an editor or from Git, and rolls them back.
+// Deploys a compose file or manifests from an editor or from Git.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { refresh, useLive } from "../api/live";
+import { useEngineApplications } from "../api/applications";
+import { type Live, refresh, useLive } from "../api/live";
+import { currentRelease, shortId } from "../api/records";
 import {
   type Application,
   applications,
@@ -13,6 +15,8 @@ import {
   preview,
   type Revision,
 } from "../api/revisions";
+import { composeFiles } from "../api/site";
+import { begin } from "../components/dialog";
 import { Diff, Editor } from "../components/editor";
 import { Card, Page } from "../components/layout";
 import { Empty, Loaded, Notice } from "../components/states";
@@ -22,6 +26,9 @@ import { useTask } from "../components/task";
 import { formatAge } from "../format";
 import type { Health } from "../health";
 import { href } from "../router";
+import { Activity, reveal, Steps } from "./application/activity";
+import { applicationHealth } from "./application/condition";
+import { applicationHref } from "./application/list";
 
 const EMPTY: Draft = { name: "", format: "compose", text: "", git: null };
 const NO_GIT: GitSource = { url: "", reference: "", path: "", commit: "" };
@@ -47,28 +54,50 @@ function origin({ git }: Draft): string {
   return git ? `${git.url.replace(/\/\/[^/]*@/, "//")} at ${git.commit.slice(0, 8)}` : "the editor";
 }
 
-const COLUMNS: Column<Application>[] = [
+/** An application that the page has deployed. */
+interface Entry extends Application {
+  last: Draft;
+  health: Health;
+  from: string;
+  time?: string;
+}
+
+const COLUMNS: Column<Entry>[] = [
   {
     title: "Name",
     value: ({ name }) => name,
     render: ({ name }) => <NameLink href={href("deploy", name)} name={name} />,
   },
-  {
-    title: "Status",
-    width: "160px",
-    render: ({ revisions }) => <Status health={outcome(revisions.at(-1))} />,
-  },
-  { title: "Kind", value: ({ revisions }) => FORMATS[(revisions.at(-1)?.draft ?? EMPTY).format] },
-  { title: "From", value: ({ revisions }) => origin(revisions.at(-1)?.draft ?? EMPTY) },
-  {
-    title: "Deployed",
-    width: "120px",
-    render: ({ revisions }) => formatAge(revisions.at(-1)?.time),
-  },
+  { title: "Status", width: "160px", render: ({ health }) => <Status health={health} /> },
+  { title: "Kind", value: ({ last }) => FORMATS[last.format] },
+  { title: "From", value: ({ from }) => from },
+  { title: "Deployed", width: "120px", render: ({ time }) => formatAge(time) },
 ];
 
+/** Returns the page's applications. Those with a compose file exist only while the site has them. */
+function useEntries(): Live<Entry[]> {
+  const { data, error } = useLive(applications);
+  const site = useEngineApplications();
+  const describe = (application: Application): Entry[] => {
+    const revision = application.revisions.at(-1);
+    if (revision?.draft.format === "manifests") {
+      const { draft: last, time } = revision;
+      return [{ ...application, last, health: outcome(revision), from: origin(last), time }];
+    }
+
+    const last = application.draft ?? revision?.draft;
+    const deployed = site.data?.find(({ name }) => name === application.name);
+    if (!last || !deployed?.record?.releases.length) return [];
+    const release = currentRelease(deployed.record);
+    const git = last.git && { ...last.git, commit: release?.commit ? shortId(release.commit) : "" };
+    const [health, from] = [applicationHealth(deployed), origin({ ...last, git })];
+    return [{ ...application, last, health, from, time: release?.author.time }];
+  };
+  return { data: site.data || site.error ? data?.flatMap(describe) : undefined, error };
+}
+
 export function DeployPage() {
-  const live = useLive(applications);
+  const live = useEntries();
   return (
     <Page title="Deploy" summary="Run a compose file or manifests, after a look at what changes">
       <Loaded live={live}>
@@ -79,7 +108,7 @@ export function DeployPage() {
                 <Table label="Applications" columns={COLUMNS} rows={all} rowKey={(it) => it.name} />
               </Card>
             )}
-            <Workbench key="new" all={all} />
+            <Workbench key="new" last={EMPTY} />
           </>
         )}
       </Loaded>
@@ -88,26 +117,38 @@ export function DeployPage() {
 }
 
 export function RevisionsPage({ name }: { name: string }) {
-  const live = useLive(applications);
+  const live = useEntries();
   const own = live.data?.find((one) => one.name === name);
+  const isCompose = own?.last.format === "compose";
+  const files = useLive(isCompose ? composeFiles(name) : undefined);
+  const releases = <a href={applicationHref({ name }, "releases")}>Its releases</a>;
+
+  // The editor opens with what runs, which after a failure or a rollback is not the last draft.
+  const workbench = (entry: Entry, text = entry.last.text) => (
+    <Workbench key={name} last={{ ...entry.last, text }} revisions={entry.revisions} />
+  );
   return (
-    <Page title={name} parent={["Deploy", "deploy"]}>
+    <Page title={name} parent={["Deploy", "deploy"]} actions={isCompose && releases}>
       <Loaded live={live}>
-        {(all) =>
-          own ? <Workbench all={all} own={own} /> : <Empty title="There is no such application" />
-        }
+        {() => {
+          if (!own) return <Empty title="There is no such application" />;
+          if (!isCompose) return workbench(own);
+          return <Loaded live={files}>{([file]) => workbench(own, file?.text)}</Loaded>;
+        }}
       </Loaded>
     </Page>
   );
 }
 
-/** The form, the review and the history. Deploy sends exactly the draft that was reviewed. */
-function Workbench({ all, own }: { all: Application[]; own?: Application }) {
-  const last = own?.revisions.at(-1)?.draft ?? EMPTY;
+/** The form and the review. Deploy sends exactly the draft that was reviewed. */
+function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] }) {
   const [draft, setDraft] = useState<Draft>({
     ...last,
     git: last.git && { ...last.git, commit: "" },
   });
+  // The form of a new application stays after its first deployment, and then updates it.
+  const [deployed, setDeployed] = useState<Draft>();
+  const isDeployed = deployed?.name === draft.name;
   const review = useTask<Preview>();
   const rollout = useTask<string>();
   const edit = (changed: Draft) => {
@@ -115,30 +156,38 @@ function Workbench({ all, own }: { all: Application[]; own?: Application }) {
     review.reset();
     rollout.reset();
   };
-  const rollBack = (revision: Revision) => {
-    edit(revision.draft);
-    review.run(() => preview(revision.draft));
-  };
-  const apply = (reviewed: Draft) => {
+  const rollBack = (revision: Revision) =>
+    begin({
+      verb: "Load",
+      icon: "undo",
+      subject: `revision ${revision.number}`,
+      warning: !draft.git && draft.text !== last.text ? "Your changes in the editor are lost." : "",
+      async run() {
+        edit(revision.draft);
+        void review.run(() => preview(revision.draft, false));
+      },
+    });
+  const apply = (reviewed: Preview) => {
     review.reset();
+    setDeployed(reviewed.draft);
     setDraft({ ...draft, git: draft.git && { ...draft.git, commit: "" } });
     rollout.run(() => deploy(reviewed).finally(refresh));
   };
   const submit = (event: Event) => {
     event.preventDefault();
     rollout.reset();
-    review.run(() => preview(draft));
+    review.run(() => preview(draft, !revisions && !isDeployed));
   };
 
-  const revisions = all.find(({ name }) => name === draft.name)?.revisions;
-  const before = revisions?.at(-1)?.draft.text ?? "";
+  const before = !revisions && isDeployed ? deployed.text : last.text;
   const reviewed = review.result;
+  const hasActivity = draft.format === "compose" && (revisions || isDeployed) && !review.isRunning;
   return (
     <>
-      <Card title={own ? "Definition" : "New application"}>
+      <Card title={revisions ? "Definition" : "New application"}>
         <form class="card-body" onSubmit={submit}>
           <fieldset class="form" disabled={rollout.isRunning}>
-            <DraftFields draft={draft} isNew={!own} onChange={edit} />
+            <DraftFields draft={draft} isNew={!revisions} onChange={edit} />
             <div class="actions">
               <button type="submit" disabled={review.isRunning}>
                 {review.isRunning ? "Checking…" : "Check and preview"}
@@ -150,12 +199,16 @@ function Workbench({ all, own }: { all: Application[]; own?: Application }) {
       {review.error && <Notice>{review.error.message}</Notice>}
       {reviewed && (
         <Card title="Review" aside={<span class="tag">from {origin(reviewed.draft)}</span>}>
-          <div class="card-body form">
+          <div class="card-body form" ref={reveal}>
             <Diff before={before} after={reviewed.draft.text} />
-            <pre class="value">{reviewed.plan || "Nothing changes."}</pre>
+            {typeof reviewed.plan === "string" ? (
+              <pre class="value">{reviewed.plan || "Nothing changes."}</pre>
+            ) : (
+              <Steps plan={reviewed.plan} />
+            )}
             <p class="muted">{REMOVALS[draft.format]}</p>
             <div class="actions">
-              <button type="button" class="primary" onClick={() => apply(reviewed.draft)}>
+              <button type="button" class="primary" onClick={() => apply(reviewed)}>
                 Deploy {draft.name}
               </button>
             </div>
@@ -163,17 +216,20 @@ function Workbench({ all, own }: { all: Application[]; own?: Application }) {
         </Card>
       )}
       {rollout.isRunning && <output class="loading">Deploying… It goes on if you leave.</output>}
+      {hasActivity && <Activity project={{ name: draft.name }} />}
       {rollout.error && <Notice>{rollout.error.message}</Notice>}
       {rollout.result !== undefined && <Result draft={draft} output={rollout.result} />}
-      {own && <Revisions of={own} onChoose={rollout.isRunning ? undefined : rollBack} />}
+      {revisions && revisions.length > 0 && (
+        <Revisions all={revisions} onChoose={rollout.isRunning ? undefined : rollBack} />
+      )}
     </>
   );
 }
 
-function Result({ draft, output }: { draft: Draft; output: string }) {
-  const route = draft.format === "compose" ? "containers" : "workloads";
+function Result({ draft: { name, format }, output }: { draft: Draft; output: string }) {
+  const target = format === "compose" ? applicationHref({ name }) : href("workloads");
   return (
-    <Card title={`Deployed ${draft.name}`} aside={<a href={href(route)}>See its {route}</a>}>
+    <Card title={`Deployed ${name}`} aside={<a href={target}>See it</a>}>
       <div class="card-body">
         <pre class="value">{output || "Nothing had to change."}</pre>
       </div>
@@ -271,18 +327,20 @@ function Field({ label, children }: { label: string; children: ComponentChildren
   );
 }
 
-function Revisions({ of, onChoose }: { of: Application; onChoose?(revision: Revision): void }) {
+function Revisions({ all, onChoose }: { all: Revision[]; onChoose?(revision: Revision): void }) {
+  // A compose project has them only from an earlier isopod. Its releases say what has run since.
+  const isHistory = all[0]?.draft.format === "manifests";
   return (
-    <Card title="Revisions">
+    <Card title={isHistory ? "Revisions" : "Earlier revisions"}>
       <ul class="entries">
-        {[...of.revisions].reverse().map((revision, age) => (
+        {[...all].reverse().map((revision, age) => (
           <li key={revision.number} class="entry-header">
             <strong>Revision {revision.number}</strong>
-            <Status health={outcome(revision)} />
             <span class="muted">
               from {origin(revision.draft)}, {formatAge(revision.time)}
             </span>
-            {age > 0 && onChoose && (
+            {isHistory && <Status health={outcome(revision)} />}
+            {(age > 0 || !isHistory) && onChoose && (
               <span class="actions">
                 <button
                   type="button"

@@ -1,5 +1,7 @@
-// The health of an application as a whole, and its traffic.
+// The health of an application as a whole, and its traffic. The server judges those of the engine,
+// and the page those of a cluster, from their objects.
 
+import type { HealthState } from "../../../generated/schema";
 import type { Application, Service } from "../../api/applications";
 import type { ReplicaGroup } from "../../api/replicas";
 import type { Domain } from "../../api/traffic";
@@ -8,6 +10,14 @@ import { type Health, isUnhealthy } from "../../health";
 
 const DAY_MS = 86_400_000;
 const UNKNOWN: Health = { tone: "busy", label: "Not known" };
+const STATES: Record<HealthState, Health> = {
+  healthy: { tone: "good", label: "Healthy" },
+  degraded: { tone: "busy", label: "Degraded" },
+  failing: { tone: "bad", label: "Failing" },
+  stopped: { tone: "idle", label: "Stopped" },
+  releasing: { tone: "busy", label: "Releasing" },
+  unknown: UNKNOWN,
+};
 
 export interface Problem {
   subject: string;
@@ -90,7 +100,16 @@ function groupProblems(group: ReplicaGroup): Problem[] {
   return [{ subject: `Volumes of ${group.name}`, health, text: group.problems.join("; ") }];
 }
 
+function reportedProblems({ name, verdict, services }: Application): Problem[] {
+  if (verdict?.error) return [{ subject: name, health: UNKNOWN, text: verdict.error.message }];
+  return (verdict?.data?.faults ?? []).map(({ service, text }) => ({
+    ...failure(service ?? name, "Fault", text),
+    service: services.find((one) => one.name === service),
+  }));
+}
+
 export function problemsOf(application: Application): Problem[] {
+  if (application.verdict) return reportedProblems(application);
   const { record, unreadable, services, domains, jobs, jobsError, replicaGroups } = application;
   const problems: Problem[] = [];
   if (unreadable) problems.push(failure("Record", "Unreadable", unreadable));
@@ -117,11 +136,14 @@ export function problemsOf(application: Application): Problem[] {
 }
 
 export function applicationHealth(application: Application): Health {
-  const { record, services, domains, jobs } = application;
-  if (record?.transaction) return { tone: "busy", label: "Releasing" };
+  const { verdict, record, services, domains, jobs } = application;
+  if (verdict?.error) return UNKNOWN;
+  if (verdict) return verdict.data ? STATES[verdict.data.state] : { tone: "idle", label: "Down" };
+
+  if (record?.transaction) return STATES.releasing;
   const problems = problemsOf(application);
   if (problems.length === 0) {
-    if (!isAtRest(application)) return { tone: "good", label: "Healthy" };
+    if (!isAtRest(application)) return STATES.healthy;
     if (jobs?.some((job) => !job.is_suspended)) return { tone: "good", label: "Scheduled" };
     return { tone: "idle", label: services.length > 0 ? "Stopped" : "Down" };
   }
@@ -130,5 +152,5 @@ export function applicationHealth(application: Application): Health {
   const isServing =
     services.some(({ health }) => health.tone !== "bad" && health.tone !== "idle") &&
     !domains.some((domain) => domainHealth(domain).tone === "bad");
-  return isServing ? { tone: "busy", label: "Degraded" } : { tone: "bad", label: "Failing" };
+  return isServing ? STATES.degraded : STATES.failing;
 }

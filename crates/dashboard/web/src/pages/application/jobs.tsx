@@ -1,10 +1,12 @@
 // An application's scheduled jobs, and their runs.
 
+import type { Job, Run as JobRun } from "../../../generated/schema";
 import type { Application } from "../../api/applications";
+import { submit } from "../../api/changes";
 import { permission } from "../../api/cluster";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
-import { type Job, type JobRun, jobRuns, jobs, runOnProject } from "../../api/project-commands";
+import { jobs } from "../../api/site";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
@@ -24,7 +26,7 @@ function jobHealth({ is_suspended, last_run }: Job): Health {
   return last_run ? OUTCOMES[last_run.outcome] : { tone: "idle", label: "Not run yet" };
 }
 
-function formatTime(time: string | null): string {
+function formatTime(time?: string | null): string {
   return time ? new Date(time).toLocaleString() : "";
 }
 
@@ -40,7 +42,7 @@ const RUN_COLUMNS: Column<JobRun>[] = [
     render: (run) => formatTime(timeOf(run)),
   },
   { title: "Status", width: "130px", render: (run) => <Status health={OUTCOMES[run.outcome]} /> },
-  { title: "Job", width: "16%", value: ({ service }) => service },
+  { title: "Job", width: "16%", isEssential: true, value: ({ service }) => service },
   { title: "Trigger", width: "100px", value: ({ trigger }) => trigger },
   {
     title: "Took",
@@ -48,7 +50,7 @@ const RUN_COLUMNS: Column<JobRun>[] = [
     render: ({ started_at: start, finished_at: end }) =>
       start && end ? `${Math.round((Date.parse(end) - Date.parse(start)) / 1000)} s` : "",
   },
-  { title: "Message", render: ({ message }) => plainText(message) },
+  { title: "Message", isEssential: true, render: ({ message }) => plainText(message) },
 ];
 
 function jobColumns(application: Application): Column<Job>[] {
@@ -60,12 +62,13 @@ function jobColumns(application: Application): Column<Job>[] {
     warning: "It runs now, on the application's data.",
     needs: namespace ? permission("create", { kind: "Job", namespace, name }) : undefined,
     done: `Started ${name}.`,
-    run: () => runOnProject(application, "jobs run --detach", name),
+    run: () =>
+      submit({ project: application, change: { run_job: { service: name, detach: true } } }),
   });
   return [
     { title: "Job", value: ({ service }) => service },
     { title: "Status", width: "130px", render: (job) => <Status health={jobHealth(job)} /> },
-    { title: "Schedule", render: ({ schedule }) => <code>{schedule}</code> },
+    { title: "Schedule", isEssential: true, render: ({ schedule }) => <code>{schedule}</code> },
     { title: "Time zone", value: (job) => job.time_zone },
     { title: "Next run", width: "200px", render: (job) => formatTime(job.next_run_at) },
     {
@@ -80,7 +83,6 @@ function jobColumns(application: Application): Column<Job>[] {
 
 export function JobsTab({ application }: { application: Application }) {
   const live = useLive(jobs(application));
-  const runs = useLive(live.data?.length ? jobRuns(application) : undefined);
   return (
     <Loaded live={live}>
       {(rows) =>
@@ -96,22 +98,18 @@ export function JobsTab({ application }: { application: Application }) {
               <Table
                 label="Jobs"
                 columns={jobColumns(application)}
-                rows={rows}
+                rows={rows.map(({ job }) => job)}
                 rowKey={({ service }) => service}
               />
             </Card>
             <Card title="Runs">
-              <Loaded live={runs}>
-                {(all) => (
-                  <Table
-                    label="Runs"
-                    columns={RUN_COLUMNS}
-                    rows={all}
-                    rowKey={(run) => `${run.service}/${run.trigger}/${timeOf(run)}`}
-                    empty="None yet."
-                  />
-                )}
-              </Loaded>
+              <Table
+                label="Runs"
+                columns={RUN_COLUMNS}
+                rows={rows.flatMap(({ runs }) => runs)}
+                rowKey={(run) => `${run.service}/${run.trigger}/${timeOf(run)}`}
+                empty="None yet."
+              />
             </Card>
           </>
         )

@@ -2,9 +2,9 @@
 
 import { type Application, useApplications } from "../../api/applications";
 import { useLive } from "../../api/live";
-import { jobsOfAll, type ProjectName, projectKey } from "../../api/project-commands";
 import { currentRelease } from "../../api/records";
 import { useWithReplicaGroups } from "../../api/replicas";
+import { jobsOfAll, type ProjectName, projectKey } from "../../api/site";
 import { Page } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
 import { type Advice, Empty, Loaded } from "../../components/states";
@@ -92,7 +92,7 @@ export function useWithJobs(all: Application[]): Application[] {
   const jobs = useLive(owners.length > 0 ? jobsOfAll(owners) : undefined).data;
   return all.map((one) => {
     const own = jobs?.get(projectKey(one));
-    return { ...one, jobs: own?.data, jobsError: own?.error };
+    return { ...one, jobs: own?.data?.map(({ job }) => job), jobsError: own?.error };
   });
 }
 

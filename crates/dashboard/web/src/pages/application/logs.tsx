@@ -24,10 +24,11 @@ export function LogsTab({ application }: { application: Application }) {
   return <Tab application={application} />;
 }
 
-/** Returns a menu and its choice. That is at first the service with a domain, if there is one. */
-function useChoice<T>(items: T[], nameOf: (item: T) => string, { domains }: Application) {
+/** Returns a menu and its choice. That is at first the service with a domain, or one without a schedule. */
+function useChoice<T>(items: T[], nameOf: (item: T) => string, application: Application) {
+  const { domains, services } = application;
   const [chosen, choose] = useState("");
-  const service = domains[0]?.route.split("/")[1];
+  const service = domains[0]?.route.split("/")[1] ?? services.find(({ counts }) => counts)?.name;
   const names = items.map(nameOf).sort();
   const name = names.find((it) => it === chosen) ?? names.find((it) => it.includes(`${service}-`));
   const value = name ?? names[0];

@@ -1,10 +1,13 @@
 // An application at a glance: its problems, domains, services, copies, failed requests and volumes.
 
 import type { Application, Service } from "../../api/applications";
+import { submit } from "../../api/changes";
+import { permission } from "../../api/cluster";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
 import { currentRelease, type Release, shortId } from "../../api/records";
 import { type Domain, type FailedRequest, failedRequests } from "../../api/traffic";
+import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
 import { Loaded } from "../../components/states";
@@ -56,6 +59,31 @@ const SERVICE_COLUMNS: Column<Service>[] = [
   { title: "Image", width: "45%", value: ({ image }) => image },
 ];
 
+function scaleColumn(project: Application): Column<Service> {
+  const { namespace, record } = project;
+  const scale = (name: string, replicas: number): Action => ({
+    verb: "Scale",
+    icon: "scale",
+    subject: `service ${name}`,
+    warning: "This is a release. Replicas that go lose their files outside volumes.",
+    needs: namespace ? permission("patch", { kind: "Deployment", namespace, name }) : undefined,
+    amount: { label: "Replicas", initial: replicas },
+    done: `Scaled ${name}.`,
+    run: (amount) => submit({ project, change: { scale: { replicas: { [name]: amount } } } }),
+  });
+  return {
+    title: "Actions",
+    kind: "actions",
+    width: "56px",
+    isEssential: true,
+    render({ name, isScheduled }) {
+      const service = currentRelease(record)?.services[name];
+      const isScalable = service && !service.is_job && !isScheduled;
+      return isScalable && <ActionButtons compact actions={[scale(name, service.replicas)]} />;
+    },
+  };
+}
+
 export function OverviewTab({ application }: { application: Application }) {
   const { domains, services, replicaGroups } = application;
   return (
@@ -75,7 +103,7 @@ export function OverviewTab({ application }: { application: Application }) {
       <Card title="Services">
         <Table
           label="Services"
-          columns={SERVICE_COLUMNS}
+          columns={[...SERVICE_COLUMNS, scaleColumn(application)]}
           rows={services}
           rowKey={({ name, object }) => `${name}/${object?.name}`}
           empty="It has no containers. isopod up starts it again."
@@ -127,7 +155,7 @@ function Problems({ application }: { application: Application }) {
     <Card title="Needs attention">
       <ul class="entries">
         {problems.map(({ subject, health, text, service }, index) => (
-          <li key={subject + health.label} class="problem">
+          <li key={`${subject}/${health.label}/${text}`} class="problem">
             <span class="name">{subject}</span>
             <div>
               <Status health={health} />

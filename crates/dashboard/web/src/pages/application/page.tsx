@@ -5,15 +5,18 @@ import {
   useClusterApplications,
   useEngineApplications,
 } from "../../api/applications";
+import { submit } from "../../api/changes";
 import { permission } from "../../api/cluster";
 import type { Live } from "../../api/live";
-import { type ProjectName, projectKey, runOnProject } from "../../api/project-commands";
 import { useWithReplicaGroups } from "../../api/replicas";
+import { type ProjectName, projectKey } from "../../api/site";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Page, Tabs } from "../../components/layout";
 import { Empty, Loaded, NO_CLUSTER, NO_ENGINE } from "../../components/states";
 import { Status } from "../../components/status";
+import { Activity } from "./activity";
 import { BackupsTab } from "./backups";
+import { CheckpointsTab } from "./checkpoints";
 import { applicationHealth } from "./condition";
 import { JobsTab } from "./jobs";
 import { applicationHref, useWithJobs } from "./list";
@@ -28,6 +31,7 @@ const TABS = {
   Logs: LogsTab,
   Variables: VariablesTab,
   Jobs: JobsTab,
+  Checkpoints: CheckpointsTab,
   Backups: BackupsTab,
 };
 
@@ -37,7 +41,7 @@ interface ApplicationPageProps {
 }
 
 export function EngineApplicationPage(props: ApplicationPageProps) {
-  return <ApplicationPage {...props} live={useEngineApplications()} />;
+  return <ApplicationPage {...props} live={useEngineApplications(props.project.name)} />;
 }
 
 export function ClusterApplicationPage(props: ApplicationPageProps) {
@@ -66,6 +70,7 @@ function ApplicationPage(props: ApplicationPageProps & { live: Live<Application[
           application ? (
             <>
               <Tabs base={applicationHref(project)} names={Object.keys(TABS)} current={tab} />
+              <Activity project={project} />
               <Tab application={application} />
             </>
           ) : (
@@ -88,13 +93,14 @@ function lifecycleActions(application: Application): Action[] {
     ? permission("patch", { kind: "Deployment", namespace, name })
     : undefined;
   const lost = namespace ? " Its pods are deleted, and their files outside volumes are lost." : "";
+  const changes = { start: { start: {} }, restart: { restart: {} }, stop: { stop: {} } };
   const action = (command: "start" | "restart" | "stop", verb: string, done: string): Action => ({
     verb,
     icon: command,
     subject,
     needs,
     done: `${done} ${name}.`,
-    run: () => runOnProject(application, `compose ${command}`),
+    run: () => submit({ project: application, change: changes[command] }),
   });
 
   const canStart =
@@ -105,7 +111,9 @@ function lifecycleActions(application: Application): Action[] {
   const actions: Action[] = [];
   if (canStart) actions.push(action("start", "Start", "Started"));
   if (canStop) {
-    const restart = `It does not answer until its services have started again.${lost}`;
+    const hasJob = !namespace && services.some(({ health }) => health.label === "Completed");
+    const again = hasJob ? " Its finished jobs, such as a migration, run again." : "";
+    const restart = `It does not answer until its services have started again.${again}${lost}`;
     const stop = `It does not answer until you start it.${lost}`;
     actions.push(
       { ...action("restart", "Restart", "Restarted"), warning: restart },

@@ -1,9 +1,9 @@
 // An application's releases, their commits, differences and output, and rolling back.
 
 import type { Application } from "../../api/applications";
+import { submit } from "../../api/changes";
 import { permission } from "../../api/cluster";
 import { plainText } from "../../api/logs";
-import { releaseOutput, rollBack } from "../../api/project-commands";
 import {
   type ApplicationRecord,
   type Commit,
@@ -12,6 +12,7 @@ import {
   type ServiceSummary,
   shortId,
 } from "../../api/records";
+import { releaseOutput } from "../../api/site";
 import { Changes, type FieldChange } from "../../components/changes";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
@@ -87,7 +88,8 @@ function rollbackAction(application: Application, current: Release, target: Rele
     warning: sentences.filter(Boolean).join("\n"),
     needs: namespace ? permission("patch", { kind: "Deployment", namespace, name }) : undefined,
     done: `${name} is back at release ${target.number}.`,
-    run: () => rollBack(application, target.number),
+    run: () =>
+      submit({ project: application, change: { rollback: { to: target.number, wait: true } } }),
   };
 }
 

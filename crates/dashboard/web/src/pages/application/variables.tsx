@@ -1,9 +1,11 @@
 // The variables that the server stores for an application. Their values never come back.
 
 import { useState } from "preact/hooks";
+import type { VariableSummary } from "../../../generated/schema";
 import type { Application } from "../../api/applications";
+import { submit as submitChange } from "../../api/changes";
 import { useLive } from "../../api/live";
-import { changeVariable, type Variable, variables } from "../../api/project-commands";
+import { variables } from "../../api/site";
 import { type Action, ActionButtons, begin } from "../../components/dialog";
 import { Card } from "../../components/layout";
 import { Loaded } from "../../components/states";
@@ -19,6 +21,10 @@ export function VariablesTab({ application: project }: { application: Applicatio
     : "The change takes effect with the next deployment.";
   const when = isReleased ? "." : ", for the next deployment.";
 
+  const store = (name: string, value: string | null) => {
+    const terms = { values: { [name]: value }, no_release: !isReleased };
+    return submitChange({ project, change: { set_variables: terms } });
+  };
   const submit = (event: Event) => {
     event.preventDefault();
     const exists = live.data?.some(({ name }) => name === draft.name);
@@ -29,8 +35,9 @@ export function VariablesTab({ application: project }: { application: Applicatio
       warning: (exists ? "Its stored value is lost. " : "") + effect,
       done: `Set ${draft.name}${when}`,
       async run() {
-        await changeVariable({ project, ...draft, isReleased });
+        const outcome = await store(draft.name, draft.value);
         setDraft({ name: "", value: "" });
+        return outcome;
       },
     });
   };
@@ -40,9 +47,9 @@ export function VariablesTab({ application: project }: { application: Applicatio
     subject: `variable ${name}`,
     warning: `Its stored value is lost. ${effect}`,
     done: `Unset ${name}${when}`,
-    run: () => changeVariable({ project, name, isReleased }),
+    run: () => store(name, null),
   });
-  const columns: Column<Variable>[] = [
+  const columns: Column<VariableSummary>[] = [
     { title: "Name", value: ({ name }) => name, render: ({ name }) => <code>{name}</code> },
     { title: "Changed", width: "150px", render: ({ changed }) => formatAge(changed) },
     {
