@@ -22,7 +22,7 @@ pub enum HealthState {
     Healthy,
     /// It has a fault, and serves all the same.
     Degraded,
-    /// It has a fault, and requests to a domain fail or no service works.
+    /// It has a fault, and a domain is down or no service works.
     Failing,
     /// Nothing runs, and nothing has failed.
     Stopped,

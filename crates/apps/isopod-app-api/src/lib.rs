@@ -12,6 +12,7 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
+mod access;
 mod backup;
 mod caller;
 mod change;
@@ -22,6 +23,7 @@ mod problem;
 mod reads;
 pub mod upload;
 
+pub use access::{Exposure, NewToken, SiteDomain, Token, TokenSecret};
 pub use backup::{BackupSummary, Restore};
 pub use caller::{CALLER_HEADER, Caller, Role};
 pub use change::{

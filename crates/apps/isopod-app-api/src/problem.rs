@@ -23,6 +23,8 @@ pub struct Problem {
 pub enum Code {
     /// The request is malformed, or has a field that this server does not know.
     Invalid,
+    /// The request needs a token, or has one that is unknown or has expired.
+    Unauthorized,
     /// The caller's role does not allow it.
     Forbidden,
     /// The application, the operation or the route does not exist.

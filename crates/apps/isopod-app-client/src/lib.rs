@@ -13,6 +13,7 @@
 //! # }
 //! ```
 
+mod access;
 mod follow;
 mod upload;
 
@@ -33,6 +34,8 @@ use isopod_base::percent;
 use isopod_compose::jobs::JobHistory;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use self::access::Login;
 
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -68,6 +71,8 @@ pub enum Error {
 pub struct Client<'a> {
     /// The caller for which this process relays, if it is not an admin.
     pub caller: Option<Caller>,
+    /// The login, if the connections lead to the server's proxy.
+    pub login: Option<Login>,
     /// Receives the problems that did not keep a call from succeeding.
     pub on_warning: fn(&str),
     connect: Box<dyn Fn() -> Connecting<'a> + 'a>,
@@ -81,7 +86,7 @@ impl<'a> Client<'a> {
         F: Future<Output = Result<Box<dyn Stream>, BoxError>> + 'a,
     {
         let connect = Box::new(move || Box::pin(connect()) as Connecting<'a>);
-        Self { caller: None, on_warning: |_| {}, connect, idle: RefCell::default() }
+        Self { caller: None, login: None, on_warning: |_| {}, connect, idle: RefCell::default() }
     }
 
     /// Fails unless the server answers. It asks nothing if a connection is open.
@@ -154,7 +159,12 @@ impl<'a> Client<'a> {
         body: Bytes,
     ) -> Result<Response<Incoming>, Error> {
         let mut request = http::Request::builder().method(&method).uri(path);
-        request = request.header(header::HOST, "isopod");
+        request = match &self.login {
+            Some(Login { authority, token }) => request
+                .header(header::HOST, authority)
+                .header(header::AUTHORIZATION, format!("Bearer {token}")),
+            None => request.header(header::HOST, "isopod"),
+        };
         let content_type =
             if method == Method::POST { "application/octet-stream" } else { "application/json" };
         request = request.header(header::CONTENT_TYPE, content_type);
@@ -174,6 +184,10 @@ impl<'a> Client<'a> {
         match response.headers().contains_key(VERSION_HEADER) {
             true if status.is_success() => Ok(response),
             true => Err(serde_json::from_slice::<Problem>(&read(response).await?)?.into()),
+            // The proxy answers by itself, or the domain is another's.
+            false if self.login.is_some() => {
+                Err(Error::connection(format!("the answer {status} is not from isopod's API")))
+            }
             // The engine answers by itself if it cannot reach the server.
             false if status.is_server_error() => {
                 let answer: serde_json::Value = serde_json::from_slice(&read(response).await?)?;

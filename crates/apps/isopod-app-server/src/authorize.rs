@@ -17,6 +17,8 @@ pub(crate) enum Access<'a> {
     Cancel(&'a str),
     /// The files that were uploaded for an application.
     Upload(&'a str),
+    /// The site's own settings, such as its tokens.
+    Settings,
     Change(&'a Request),
 }
 
@@ -37,6 +39,7 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
         Access::Output(name, scope) => (Level::Deployer, Some(name), scope),
         Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
         Access::Upload(name) => (Level::Deployer, Some(name), everywhere),
+        Access::Settings => (Level::Admin, None, everywhere),
         Access::Change(request) => {
             (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
         }

@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app::RESTORES_DIRECTORY;
 use isopod_app_api::{Caller, Request};
 use isopod_backup::service::{Backups, Progress};
 use isopod_base::files;
@@ -17,7 +18,6 @@ use crate::operations::Stored;
 use crate::operations::queue::Queue;
 
 const VERSION: u32 = 1;
-const DIRECTORY: &str = "backup/restores";
 
 /// A restore whose plan was agreed to, and which has no verdict yet.
 #[derive(Clone, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(crate) fn open(machine: &Machine) -> Result<Backups> {
 
 /// Stores an operation for each journal that has none, which is so after a reboot.
 pub(crate) fn resume(queue: &Queue) {
-    let directory = queue.machine.data_root.join(DIRECTORY);
+    let directory = queue.machine.data_root.join(RESTORES_DIRECTORY);
     let entries = match directory.read_dir() {
         Ok(entries) => entries,
         Err(error) if error.kind() == ErrorKind::NotFound => return,
@@ -83,7 +83,7 @@ impl Journal {
     }
 
     pub(crate) fn write(&self, machine: &Machine) -> Result<()> {
-        let directory = machine.data_root.join(DIRECTORY);
+        let directory = machine.data_root.join(RESTORES_DIRECTORY);
         std::fs::create_dir_all(&directory)?;
         files::sync_directory(directory.parent().unwrap_or(&directory))?;
         Ok(files::replace(&path_of(machine, &self.id), &serde_json::to_vec(self)?, 0o600)?)
@@ -94,7 +94,7 @@ impl Journal {
         match std::fs::remove_file(path_of(machine, id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
-            Ok(()) => std::fs::File::open(machine.data_root.join(DIRECTORY))?.sync_all(),
+            Ok(()) => std::fs::File::open(machine.data_root.join(RESTORES_DIRECTORY))?.sync_all(),
         }
     }
 
@@ -110,5 +110,5 @@ impl Journal {
 }
 
 fn path_of(machine: &Machine, id: &str) -> PathBuf {
-    machine.data_root.join(DIRECTORY).join(format!("{id}.json"))
+    machine.data_root.join(RESTORES_DIRECTORY).join(format!("{id}.json"))
 }

@@ -18,6 +18,7 @@ pub mod place;
 pub mod reads;
 mod routes;
 mod server;
+mod tokens;
 mod uploads;
 mod worker;
 

@@ -1,5 +1,6 @@
 //! The routes of `/v1`. Each is declared once, for the router and for the OpenAPI document.
 
+mod access;
 mod answer;
 mod apps;
 mod checkpoints;
@@ -17,8 +18,8 @@ use utoipa::openapi::{self, OpenApi, OpenApiBuilder};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub(crate) use self::answer::answer;
 use self::answer::{Answer, Sender};
+pub(crate) use self::answer::{answer, answer_visitor};
 use crate::LIMITS;
 use crate::authorize::{Access, authorize};
 use crate::operations::queue::Queue;
@@ -42,6 +43,9 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))
+        .routes(routes!(access::tokens, access::add_token))
+        .routes(routes!(access::remove_token))
+        .routes(routes!(access::domain, access::set_domain))
         .routes(routes!(operations::submit, operations::inspect))
         .routes(routes!(operations::follow))
         .routes(routes!(operations::cancel))

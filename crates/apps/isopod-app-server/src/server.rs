@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_app::{OPERATIONS_DIRECTORY, SITE_SOCKET};
+use isopod_app::{OPERATIONS_DIRECTORY, PUBLIC_SOCKET, SITE_SOCKET};
 use isopod_daemon::log;
 use isopod_http::server::{Http, serve_forever};
 use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
+use crate::tokens::Tokens;
 use crate::{Machine, backups, checkpoints, routes, uploads};
 
 const CONNECTIONS_MAX: usize = 1024;
@@ -56,11 +57,7 @@ fn run(arguments: &[OsString]) -> Result<()> {
 async fn serve(machine: Machine) -> Result<()> {
     let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
     let queue = Arc::new(queue.context("cannot read the operations")?);
-    match std::fs::remove_file(SITE_SOCKET) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        removed => removed.context("cannot remove the old socket")?,
-    }
-    let listener = UnixListener::bind(SITE_SOCKET).context("cannot listen")?;
+    let (listener, public) = (listen(SITE_SOCKET)?, listen(PUBLIC_SOCKET)?);
     std::io::stdout().write_all(b"\n").context("cannot tell the engine")?;
 
     if !queue.machine.is_private {
@@ -75,6 +72,15 @@ async fn serve(machine: Machine) -> Result<()> {
         Http::new().serve(stream, move |request| routes::answer(router.clone(), request))
     });
 
+    let tokens = Arc::new(Tokens::of(&queue.machine.data_root));
+    let serving_visitors = serve_forever(public, CONNECTIONS_MAX, |stream| {
+        let (router, tokens) = (router.clone(), Arc::clone(&tokens));
+        Http::new().serve(stream, move |request| {
+            let (router, tokens) = (router.clone(), Arc::clone(&tokens));
+            async move { routes::answer_visitor(router, &tokens, request).await }
+        })
+    });
+
     let upkeep = async {
         match queue.machine.is_private {
             true => std::future::pending().await,
@@ -84,10 +90,19 @@ async fn serve(machine: Machine) -> Result<()> {
     let (mut input, mut sink) = (tokio::io::stdin(), tokio::io::sink());
     tokio::select! {
         never = serving => match never {},
+        never = serving_visitors => match never {},
         failed = upkeep => failed,
         // A failure to read ends the input as well.
         _ = tokio::io::copy(&mut input, &mut sink) => Ok(()),
     }
+}
+
+fn listen(socket: &str) -> Result<UnixListener> {
+    match std::fs::remove_file(socket) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        removed => removed.context("cannot remove the old socket")?,
+    }
+    UnixListener::bind(socket).context("cannot listen")
 }
 
 /// Does the work that an engine's data needs in time. It returns only if that cannot begin.

@@ -19,6 +19,14 @@ pub const PROTOCOL: &str = "4";
 pub const OPERATIONS_DIRECTORY: &str = "operations";
 /// The socket of the site's server, in the same directory.
 pub const SITE_SOCKET: &str = "site.sock";
+/// Its socket for the requests that the proxy passes on, each of which needs a token.
+pub const PUBLIC_SOCKET: &str = "public.sock";
+/// The file that names the domain of the site's API, in the proxy's directory of the data root.
+pub const SITE_DOMAIN_FILE: &str = "site.json";
+/// The owner of that domain among the proxy's routes. No project or container can have this name.
+pub const SITE_SERVICE: &str = "@site";
+/// The directory of the data root with the journals of unfinished restores.
+pub const RESTORES_DIRECTORY: &str = "backup/restores";
 
 /// The times after its commit at which a server looks at a good release again.
 pub const REVIEW_TIMES: [Duration; 3] =

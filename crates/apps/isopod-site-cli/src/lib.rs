@@ -4,6 +4,7 @@
 //! assert_eq!(isopod_site_cli::main(vec!["site".into(), "--help".into()]), 0);
 //! ```
 
+mod access;
 mod alerts;
 mod backups;
 mod forward;
@@ -29,6 +30,7 @@ type Action = Command<Site, Result<()>>;
 const GROUPS: &[Group] = &[
     Group { name: "alerts", summary: "Manage the channels that get alerts and pings" },
     Group { name: "backups", summary: "Set up the backups of all servers" },
+    Group { name: "tokens", summary: "Manage the tokens for the API over HTTPS" },
 ];
 
 /// Runs `isopod site`, and returns the exit code. The first argument is the command's name.
@@ -42,6 +44,10 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         &alerts::ADD,
         &alerts::REMOVE,
         &alerts::TEST,
+        &access::EXPOSE,
+        &access::ADD,
+        &access::LIST,
+        &access::REMOVE,
         &upgrade::UPGRADE,
     ];
     let program = Program {

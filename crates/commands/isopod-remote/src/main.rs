@@ -1,10 +1,11 @@
 //! The small client, which is installed under the name `isopod` on machines that run no containers.
 //!
-//! It sends files and intent to a server's API, over the user's own `ssh`, and prints events. A
+//! It sends files and intent to a server's API, over the user's own `ssh` or HTTPS, and prints events. A
 //! command that the API does not carry runs on the server.
 
 mod commands;
 mod forward;
+mod https;
 mod project;
 mod server;
 mod up;
@@ -17,7 +18,11 @@ use isopod_command::output::{is_broken_pipe, stderr, stdout};
 use isopod_command::{Flag, Group, Parsed, Program, Request, boolean, text, version};
 
 static GLOBAL: &[&[Flag]] = &[&[
-    text("host", 'H', "Server, as ssh://USER@HOST (default: the first in .isopod-servers)"),
+    text(
+        "host",
+        'H',
+        "Server, as ssh://USER@HOST or https://DOMAIN (default: the first in .isopod-servers)",
+    ),
     boolean("version", 'v', "Print the version and quit"),
 ]];
 

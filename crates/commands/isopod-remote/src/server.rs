@@ -18,6 +18,8 @@ use isopod_command::Parsed;
 use isopod_command::output::stderr;
 use isopod_compose::jobs::JobHistory;
 
+use crate::https;
+
 pub(crate) const NO_SSH: &str = "cannot run ssh: install OpenSSH's client";
 
 /// The address of a server.
@@ -35,7 +37,9 @@ impl Server {
     /// Returns the server that is named, or else that of the project's file.
     pub(crate) fn find(named: Option<String>, flags: &Parsed) -> Result<Self> {
         let server = named.map_or_else(|| Self::of_project(flags), |host| Ok(Self(host)))?;
-        server.destination()?;
+        if !server.0.starts_with(https::SCHEME) {
+            server.destination()?;
+        }
         Ok(server)
     }
 
@@ -73,7 +77,9 @@ impl Server {
 
     /// The message must not repeat the address, which may have a password.
     fn destination(&self) -> Result<Destination<'_>> {
-        let rest = self.0.strip_prefix(SCHEME).context("invalid host: expected ssh://USER@HOST")?;
+        ensure!(!self.0.starts_with(https::SCHEME), "this command needs --host ssh://USER@HOST");
+        let rest = self.0.strip_prefix(SCHEME);
+        let rest = rest.context("invalid host: expected ssh://USER@HOST or https://DOMAIN")?;
         Destination::parse(rest).map_err(|reason| anyhow!("invalid host: {reason}"))
     }
 
@@ -97,8 +103,10 @@ impl Api {
         let server = Server::find(host, flags)?;
 
         let dialer = server.clone();
-        let mut client =
-            Client::new(move || std::future::ready(dialer.dial().map_err(BoxError::from)));
+        let mut client = match server.0.strip_prefix(https::SCHEME) {
+            Some(address) => https::client(address)?,
+            None => Client::new(move || std::future::ready(dialer.dial().map_err(BoxError::from))),
+        };
         client.on_warning = |text| warn(text);
         Ok(Self { server, client, scope })
     }
@@ -107,6 +115,8 @@ impl Api {
     pub(crate) fn explain<T>(&self, result: Result<T, Error>) -> Result<T> {
         let host = &self.server.0;
         result.map_err(|error| match error {
+            Error::Connection(_) if self.client.login.is_some() => anyhow!(error)
+                .context(format!("cannot reach {host}, which needs `isopod site expose`")),
             Error::Connection(_) => anyhow!(error).context(format!(
                 "cannot reach {host}, which needs a login by SSH and isopod's package"
             )),

@@ -134,12 +134,8 @@ export function engineTests(): void {
       await confirm("Stop project shop");
       assert.equal(await running(), "");
       await page.getByRole("button", { name: "Stop project shop" }).waitFor({ state: "detached" });
-      // Deleting the project while the command still starts it would fail that command.
-      const start = page.waitForResponse((it) =>
-        /compose start/.test(`${it.request().postData()}`),
-      );
       await press("Start project shop");
-      assert.ok((await start).ok());
+      await see("Started project shop.", page.locator(".toasts"));
       assert.equal((await running()).split("\n").length, 2);
       await confirm("Delete project shop");
       await card("shop").waitFor({ state: "detached" });

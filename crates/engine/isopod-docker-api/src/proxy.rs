@@ -231,7 +231,9 @@ async fn start(config: &Config) -> io::Result<()> {
 async fn has_customers(api: &Api) -> bool {
     let options = ListContainers { all: true, ..ListContainers::default() };
     let all = api.engine.containers(options).await.unwrap_or_default();
-    all.iter().any(|it| asks_for_proxy(api.engine.config(), &it.config.labels))
+    let config = api.engine.config();
+    all.iter().any(|it| asks_for_proxy(config, &it.config.labels))
+        || config.data_root.join(NAME).join(isopod_app::SITE_DOMAIN_FILE).exists()
 }
 
 /// Returns whether labels may give a route. Traefik's count only after a setting, which is a file.

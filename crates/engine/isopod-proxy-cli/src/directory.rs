@@ -12,6 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_base::files;
 use isopod_client::api::ProxySettings;
+use isopod_client::api::apps::SITE_DOMAIN_FILE;
 use isopod_proxy::issuer::{Issued, State};
 use isopod_proxy::parent::AccessLog;
 use serde::de::DeserializeOwned;
@@ -66,6 +67,12 @@ pub(crate) struct Domains {
 #[serde(default)]
 struct StoredSettings {
     settings: ProxySettings,
+}
+
+/// The file that the site's server writes.
+#[derive(Deserialize)]
+struct Site {
+    domain: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,6 +151,10 @@ impl Directory {
 
     pub(crate) fn save_authorities(&self, authorities: &StoredAuthorities) -> Result<()> {
         write_versioned(&self.0.join(AUTHORITIES), authorities)
+    }
+
+    pub(crate) fn site_domain(&self) -> Result<Option<String>> {
+        Ok(read(&self.0.join(SITE_DOMAIN_FILE), parse_versioned::<Site>)?.and_then(|it| it.domain))
     }
 
     pub(crate) fn domains(&self) -> Result<Domains> {

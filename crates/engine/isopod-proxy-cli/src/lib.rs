@@ -25,6 +25,7 @@ mod plan;
 mod ports;
 mod serve;
 mod settings;
+mod site;
 mod status;
 
 use std::ffi::OsString;

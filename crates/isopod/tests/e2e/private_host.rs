@@ -217,6 +217,11 @@ fn the_small_client_runs_an_application_on_a_cluster() {
     run_small_client("cluster");
 }
 
+#[test]
+fn the_small_client_has_its_tokens_rights_over_https() {
+    run_with("api-https", &[("CLIENT", &isopod_testkit::small_client().to_string_lossy())]);
+}
+
 mod long {
     /// The step `build/clients` of `scripts/long.sh` makes the program.
     #[test]

@@ -40,7 +40,8 @@ const EXEC_ROOT: [&str; 17] = [
     EXEC_ROOT_OWNER,
 ];
 /// The entries that isopod creates in a data root.
-const DATA_ROOT: [&str; 31] = [
+const DATA_ROOT: [&str; 33] = [
+    "access",
     "alerts",
     "applications",
     "apps",
@@ -55,6 +56,7 @@ const DATA_ROOT: [&str; 31] = [
     "backup/paused.json",
     "backup/repository-locks",
     "backup/restored-from",
+    "backup/restores",
     "backup/restoring",
     "backup/status.json",
     "backup/verify",

@@ -6,11 +6,14 @@ use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use http::{HeaderValue, StatusCode, header};
 use isopod_app_api::{CALLER_HEADER, Caller, Code, Problem, VERSION_HEADER};
+use isopod_base::times::Timestamp;
 use tower_service::Service;
 
 use crate::problem_of;
+use crate::tokens::Tokens;
 
 const REJECTION_BYTES_MAX: usize = 4096;
+const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 
 pub(super) type Answer<T> = Result<T, Refusal>;
 
@@ -40,6 +43,64 @@ where
         response = (status, Json(Problem::new(Code::Invalid, message))).into_response();
     }
 
+    with_version(response)
+}
+
+/// Answers a request that the proxy has passed on. Its token alone gives it rights.
+pub(crate) async fn answer_visitor<B>(
+    router: Router,
+    tokens: &Tokens,
+    mut request: http::Request<B>,
+) -> Response
+where
+    B: axum::body::HttpBody<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
+{
+    match identify(tokens, request.headers()) {
+        Ok(caller) => {
+            request.headers_mut().insert(CALLER_HEADER, caller);
+            answer(router, request).await
+        }
+        Err(problem) => {
+            let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+            with_version((challenge, Refusal(problem)).into_response())
+        }
+    }
+}
+
+/// Returns the caller of a request's token, as the value of its header.
+fn identify(tokens: &Tokens, headers: &http::HeaderMap) -> Result<HeaderValue, Problem> {
+    let refused = |message| Problem::new(Code::Unauthorized, message);
+    if headers.contains_key(CALLER_HEADER) {
+        return Err(refused("a request with a token states no caller"));
+    }
+    let credentials =
+        headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.split_once(' '));
+    let Some((_, secret)) = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+    else {
+        return Err(refused("this needs a token, as `Authorization: Bearer TOKEN`"));
+    };
+
+    let caller = tokens.identify(secret.trim(), Timestamp::now());
+    let value = caller.and_then(|it| Ok(HeaderValue::from_bytes(&serde_json::to_vec(&it)?)?));
+    value.map_err(|error| match problem_of(&error) {
+        problem if problem.code == Code::Unauthorized => problem,
+        // The cause names files of the server, and the visitor may be anybody.
+        Problem { message, .. } => {
+            tracing::error!("cannot check a token: {message}");
+            Problem::new(Code::Failed, "the server cannot check tokens: see the engine's log")
+        }
+    })
+}
+
+/// Reads a small JSON document, whatever type the request claims for it.
+pub(super) async fn read_json<T: serde::de::DeserializeOwned>(body: Body) -> Answer<T> {
+    let invalid = |cause: String| Problem::new(Code::Invalid, format!("invalid request: {cause}"));
+    let bytes = axum::body::to_bytes(body, DOCUMENT_BYTES_MAX).await;
+    let bytes = bytes.map_err(|error| invalid(error.to_string()))?;
+    Ok(serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?)
+}
+
+fn with_version(mut response: Response) -> Response {
     let version = HeaderValue::from_static(isopod_base::version::current());
     response.headers_mut().insert(VERSION_HEADER, version);
     response
@@ -73,6 +134,7 @@ impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let status = match self.0.code {
             Code::Invalid => StatusCode::BAD_REQUEST,
+            Code::Unauthorized => StatusCode::UNAUTHORIZED,
             Code::Forbidden => StatusCode::FORBIDDEN,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::Conflict | Code::Losses => StatusCode::CONFLICT,

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use axum::body::Body;
-use isopod_app_api::{CALLER_HEADER, Caller, Code, EventKind, Request, Role, Verdict};
+use isopod_app_api::{CALLER_HEADER, Caller, Code, EventKind, NewToken, Request, Role, Verdict};
+use isopod_base::times::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::Machine;
 use crate::operations::Stored;
 use crate::operations::events::Writer;
+use crate::tokens::Tokens;
 
 const ID: &str = "0123456789abcdef";
 
@@ -47,6 +49,22 @@ impl Site {
         Writer::lock(&stored).unwrap().finish(&stored, &Verdict::default()).unwrap();
     }
 
+    fn tokens(&self) -> Tokens {
+        Tokens::of(&self.queue.machine.data_root)
+    }
+
+    /// Sends a request as the proxy would, and returns the status.
+    async fn visit(&self, headers: &[(&str, &str)], line: &str) -> u16 {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = http::Request::builder().method(method).uri(path);
+        let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
+        let request = request.body(Body::from(stop("shop").to_string())).unwrap();
+        answer_visitor(router(self.queue.clone()).0, &self.tokens(), request)
+            .await
+            .status()
+            .as_u16()
+    }
+
     async fn call(&self, caller: &str, line: &str, body: impl Into<Body>) -> (u16, String) {
         let (method, path) = line.split_once(' ').unwrap();
         let request =
@@ -80,6 +98,7 @@ async fn every_route_is_called_with_every_role() {
     ];
     // The index of the first of those roles that may call each route.
     let routes = [
+        ("DELETE /v1/tokens/{name}", 3),
         ("GET /v1", 0),
         ("GET /v1/apps", 0),
         ("GET /v1/apps/{name}", 1),
@@ -91,18 +110,27 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/apps/{name}/source", 2),
         ("GET /v1/apps/{name}/sources/{digest}", 2),
         ("GET /v1/apps/{name}/variables", 1),
+        ("GET /v1/domain", 3),
         ("GET /v1/health", 0),
         ("GET /v1/operations", 0),
         ("GET /v1/operations/{id}", 2),
         ("GET /v1/operations/{id}/events", 2),
+        ("GET /v1/tokens", 3),
         ("GET /v1/trash", 0),
         ("POST /v1/apps/{name}/blobs", 2),
         ("POST /v1/operations/{id}/cancel", 2),
+        ("POST /v1/tokens", 3),
+        ("PUT /v1/domain", 3),
         ("PUT /v1/operations/{id}", 2),
     ];
     let site = Site::new();
     site.accept(ID, stop("shop")).unwrap();
     site.finish(ID);
+    let secrets = Vec::from_iter(roles.iter().enumerate().map(|(index, caller)| {
+        let role = serde_json::from_str::<Caller>(caller).unwrap().role;
+        let token = NewToken { name: format!("number-{index}"), role, days: 1 };
+        format!("Bearer {}", site.tokens().add(token, Timestamp::now()).unwrap())
+    }));
 
     let document = serde_json::to_value(router(site.queue.clone()).1).unwrap();
     let mut declared = BTreeSet::new();
@@ -121,6 +149,20 @@ async fn every_route_is_called_with_every_role() {
         }
         let (status, _) = site.call(r#"{"role": "root"}"#, &line, "").await;
         assert_eq!(status, 403, "an unknown role, {line}");
+
+        // A token has the same rights, and nothing else gives a visitor any.
+        for (index, secret) in secrets.iter().enumerate() {
+            let status = site.visit(&[("authorization", secret)], &line).await;
+            assert_eq!(
+                (status == 401, status == 403),
+                (false, index < first_allowed),
+                "{index} {line}"
+            );
+        }
+        let (stated, unknown) = ((CALLER_HEADER, ADMIN), ("authorization", "Bearer isopod_0"));
+        for headers in [&[][..], &[stated], &[unknown], &[("authorization", &secrets[0]), stated]] {
+            assert_eq!(site.visit(headers, &line).await, 401, "{line}");
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use isopod_compose::labels;
 use isopod_engine_diagnosis::name_of;
 use serde_json::Value;
 
-use super::{Evidence, is_running, label, left_behind};
+use super::{Evidence, is_running, label, left_behind, outage_of};
 use crate::applications;
 use crate::engine::{CONTAINERS, in_time};
 
@@ -50,11 +50,13 @@ impl Evidence {
             jobs.iter().filter_map(|it| Some(fault(Some(&it.service), it.problem.clone()?))),
         );
 
+        // The domains of an application that was stopped on purpose are not meant to answer.
+        let is_at_rest = faults.is_empty() && !members.iter().any(|it| is_running(it));
         let mut is_down = false;
-        for route in &self.routes {
+        for route in self.routes.iter().filter(|_| !is_at_rest) {
             let Some(service) = route.service.strip_prefix(&format!("{name}/")) else { continue };
             faults.push(fault(Some(service), route.fault.line.clone()));
-            is_down |= route.failing_route.is_some();
+            is_down |= route.fault.incident == Some(outage_of(name));
         }
 
         let is_active = members.iter().any(|it| is_running(it) && self.ailment(it).is_none())

@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use isopod_app::{
-    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET, TRASH_DIRECTORY,
+    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, RESTORES_DIRECTORY, SITE_SOCKET,
+    TRASH_DIRECTORY,
 };
 use isopod_base::lock;
 use tokio::io::AsyncReadExt;
@@ -73,14 +74,15 @@ async fn pass_on(api: &Arc<Api>, request: Request<Incoming>) -> ApiResult<Reply>
 }
 
 /// Starts the server if an earlier engine had one, since that may have left operations unfinished, or if
-/// it has work in time: entries of the trash to erase, or hourly checkpoints to take.
+/// it has work of its own: a restore to finish, entries of the trash to erase, or hourly checkpoints to take.
 pub(super) fn resume(api: &Arc<Api>) {
     let config = api.engine.config();
     let operations = config.exec_root.join(DIRECTORY).join(OPERATIONS_DIRECTORY);
-    let trash = config.data_root.join(TRASH_DIRECTORY).read_dir();
-    let has_trash = trash.is_ok_and(|mut entries| entries.next().is_some());
+    let has_entries =
+        |name| config.data_root.join(name).read_dir().is_ok_and(|mut all| all.next().is_some());
     let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
-    if !has_trash
+    if !has_entries(TRASH_DIRECTORY)
+        && !has_entries(RESTORES_DIRECTORY)
         && is_absent(&operations)
         && is_absent(&config.data_root.join(CHECKPOINT_DIRECTORY))
     {

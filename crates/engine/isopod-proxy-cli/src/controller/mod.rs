@@ -30,6 +30,7 @@ use crate::own_certificates::OwnCertificates;
 use crate::plan::{self, Container, Plan};
 use crate::ports::Ports;
 use crate::settings::Settings;
+use crate::site::Gateway;
 
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
@@ -83,6 +84,9 @@ pub(crate) struct Controller<'a> {
     /// The last list, or `None` before the first. It stays while the engine is down, since
     /// containers outlive the engine.
     containers: Option<Vec<Container>>,
+    gateway: Gateway,
+    /// The stand-in for the site's API among the containers.
+    site: Option<Container>,
     plan: Plan,
     challenges: Vec<Challenge>,
     /// The reason why the last update was incomplete.
@@ -115,6 +119,8 @@ impl<'a> Controller<'a> {
             worker: Supervisor::new(Launch::Process(&["proxy", WORKER])),
             cluster: Cluster::new(run),
             containers: None,
+            gateway: Gateway::default(),
+            site: None,
             plan: Plan::default(),
             challenges: Vec::new(),
             failure: None,
@@ -195,6 +201,13 @@ impl<'a> Controller<'a> {
                 Err(error)
             }
         };
+        let site = self.gateway.describe(self.directory, self.run).await.unwrap_or_else(|error| {
+            tracing::warn!("the site's API is not served: {error:#}");
+            None
+        });
+        self.is_settled &= site == self.site;
+        self.site = site;
+
         if !self.is_settled || self.have_certificates_changed() {
             self.update().await;
         }
@@ -284,6 +297,9 @@ impl<'a> Controller<'a> {
     async fn update(&mut self) {
         let Some(containers) = &self.containers else { return };
         tracing::debug!(containers = containers.len(), "the proxy plans its routes");
+        let with_site =
+            self.site.as_ref().map(|site| [containers, std::slice::from_ref(site)].concat());
+        let containers = with_site.as_ref().unwrap_or(containers);
         let mut plan = plan::plan(containers, self.plan_options(), self.domains.claims.as_deref());
         // The claims are an input of the next plan.
         let has_same_claims = self.domains.claims.as_ref() == Some(&plan.claims);
