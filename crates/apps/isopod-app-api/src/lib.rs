@@ -35,7 +35,7 @@ pub use event::{Event, EventKind, Operation, Verdict};
 pub use health::{AppHealth, HealthFault, HealthState};
 pub use problem::{Code, Problem};
 pub use reads::{
-    App, AppList, AppSummary, ComposeFile, Info, Limits, Output, TrashEntry, TrashList,
+    App, AppList, AppSource, AppSummary, ComposeFile, Info, Limits, Output, TrashEntry, TrashList,
     VariableSummary,
 };
 

@@ -103,7 +103,16 @@ pub struct Output {
     pub text: String,
 }
 
-/// A compose file of the release that runs, before interpolation.
+/// The project of an application's present release, or while it is down that of its last one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AppSource {
+    /// Its directory, as its sender knows it. It is `null` if the server lacks the files.
+    pub checkout: Option<String>,
+    /// Its compose files, in the order of their merging.
+    pub files: Vec<ComposeFile>,
+}
+
+/// A compose file, before interpolation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComposeFile {
     /// Its path, from the project's directory.

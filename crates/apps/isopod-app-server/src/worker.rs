@@ -8,6 +8,7 @@ pub(crate) mod up;
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -45,6 +46,8 @@ struct Worker {
     events: Mutex<Writer>,
     /// Whether an earlier worker may have begun the change.
     is_resumed: bool,
+    /// Whether a restore has begun, whose further steps must be made even if its sender has left.
+    is_committed: AtomicBool,
     deployer: Deployer,
     /// The output of the builds, during `up`.
     capture: Mutex<Option<Capture>>,
@@ -90,6 +93,7 @@ fn run(arguments: &[OsString], deployer: Deployer) -> Result<()> {
         request,
         events: events.into(),
         is_resumed,
+        is_committed: AtomicBool::new(false),
         deployer,
         capture: Mutex::default(),
     });
@@ -268,7 +272,8 @@ impl Audience for Worker {
 
     fn has_left(&self) -> bool {
         let has_no_sender = self.request.is_attached && self.stored.has_lost_readers();
-        !self.is_resumed && (has_no_sender || self.stored.is_canceled())
+        let has_begun = self.is_resumed || self.is_committed.load(Ordering::Relaxed);
+        !has_begun && (has_no_sender || self.stored.is_canceled())
     }
 }
 

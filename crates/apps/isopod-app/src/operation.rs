@@ -23,8 +23,8 @@ pub const SITE_SOCKET: &str = "site.sock";
 pub const PUBLIC_SOCKET: &str = "public.sock";
 /// The file that names the domain of the site's API, in the proxy's directory of the data root.
 pub const SITE_DOMAIN_FILE: &str = "site.json";
-/// The owner of that domain among the proxy's routes. No project or container can have this name.
-pub const SITE_SERVICE: &str = "@site";
+/// The service of that domain among the proxy's routes. No project can have its owner's name.
+pub const SITE_SERVICE: &str = "@site/api";
 /// The directory of the data root with the journals of unfinished restores.
 pub const RESTORES_DIRECTORY: &str = "backup/restores";
 

@@ -102,11 +102,13 @@ pub fn read_output(directories: Directories<'_>, name: &str, number: u64) -> Res
     Ok(text.ok_or(isopod_app_service::Error::NoOutput(number))?.to_owned())
 }
 
-/// Returns the source of the release that runs, unless its services have none or different ones.
+/// Returns the source of the release that runs, or else of the last one, unless its services have none
+/// or different ones.
 pub fn read_source(directories: Directories<'_>, name: &str) -> Result<Option<Source>> {
     let store = directories.store(name)?;
     let application = store.load()?;
-    let services = application.current_release().into_iter().flat_map(|it| it.services.values());
+    let release = application.current_release().or(application.releases.last());
+    let services = release.into_iter().flat_map(|it| it.services.values());
     let ids = Vec::from_iter(BTreeSet::from_iter(services.map(|service| &service.source_id)));
     match ids[..] {
         [id] if !id.is_empty() => store.source(id),

@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use isopod_app_api::VERSION_HEADER;
 use isopod_client::api::apps::SITE_SOCKET;
+use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
@@ -41,6 +42,15 @@ pub(crate) async fn call(
     body: Bytes,
 ) -> Result<Response, Failure> {
     Ok(reply::opaque(read(send(dashboard, method, route, body).await?).await?))
+}
+
+/// Reads a document of the engine's server.
+pub(crate) async fn get<T: DeserializeOwned>(
+    dashboard: &Dashboard,
+    path: &str,
+) -> Result<T, Failure> {
+    let answer = send(dashboard, Method::GET, &format!("/engine{path}"), Bytes::new()).await?;
+    serde_json::from_slice(&read(answer).await?).map_err(|error| Failure::unavailable(&error))
 }
 
 /// Sends a request. `route` is `/engine` or `/cluster`, followed by a path of the API.

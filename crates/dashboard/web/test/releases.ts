@@ -8,19 +8,19 @@ import { isopod, visit } from "./harness";
 import { Repository } from "./repository";
 import { card, follow, page, press, scenario, see, shoot } from "./user";
 
-const DIRECTORY = "/run/notes";
-const OUTPUTS_FILE = "/var/lib/isopod/apps/notes/outputs.json";
-const OUTPUTS_SECRET = ["secret", "--namespace=notes", "notes--outputs"];
+const DIRECTORY = "/run/memos";
+const OUTPUTS_FILE = "/var/lib/isopod/apps/memos/outputs.json";
+const OUTPUTS_SECRET = ["secret", "--namespace=memos", "memos--outputs"];
 const TOKEN = "correct-horse-battery";
 
 const PLACES = {
   engine: {
-    route: "applications/engine/notes",
+    route: "applications/engine/memos",
     damageOutputs: () => writeFile(OUTPUTS_FILE, "damaged"),
     removeOutputs: () => rm(OUTPUTS_FILE),
   },
   cluster: {
-    route: "applications/cluster/notes/notes",
+    route: "applications/cluster/memos/memos",
     damageOutputs: () =>
       isopod(
         "kubectl",
@@ -55,7 +55,7 @@ function toggleOutput(number: number): Promise<void> {
 async function browseReleases(place: Place): Promise<void> {
   const { route, damageOutputs, removeOutputs } = PLACES[place];
   const repository = new Repository(DIRECTORY);
-  const subject = "Keep <b>notes</b> \x1b[1min bold";
+  const subject = "Keep <b>memos</b> \x1b[1min bold";
   const id = await repository.commit(subject, composeFile("touch /tmp/ready; sleep 99999"));
   await repository.storeVariable(place, "TOKEN", TOKEN);
   await repository.release(place);
@@ -66,7 +66,7 @@ async function browseReleases(place: Place): Promise<void> {
   await see(`${id}, `, card("Release"));
   await follow("Releases");
   await see(new RegExp(`^${id}$`), release(1));
-  await see(/^Keep <b>notes<\/b> in bold$/, release(1));
+  await see(/^Keep <b>memos<\/b> in bold$/, release(1));
   await see("by deploy@lab", release(1));
   await see(`${id}-dirty`, release(2));
 
@@ -102,7 +102,7 @@ export function releaseTests(): void {
       } finally {
         await isopod(
           "down",
-          "--project-name=notes",
+          "--project-name=memos",
           `--cluster=${place === "cluster"}`,
           "--volumes",
         );

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use isopod_base::Backoff;
 use isopod_client::api::ContainerList;
-use isopod_client::api::apps::FORWARD_LABEL;
+use isopod_client::api::apps::{FORWARD_LABEL, SITE_SERVICE};
 use isopod_client::{Client, Endpoint};
 use isopod_docker_types::{ContainerSummary, Filters};
 use tokio::sync::Notify;
@@ -196,6 +196,11 @@ fn describe(
         (Some(project), Some(service)) => format!("{project}/{service}"),
         _ => summary.names.first()?.trim_start_matches('/').to_owned(),
     };
+
+    // Whoever creates a container chooses its labels, and must not get the requests for the site's API.
+    if plan::owner_of(&service) == plan::owner_of(SITE_SERVICE) {
+        return None;
+    }
 
     // An image must not publish itself, so publishing labels that the container has inherited from
     // it are dropped. The image's other settings stay, since they may restrict access. If the image

@@ -223,6 +223,16 @@ fn the_small_client_has_its_tokens_rights_over_https() {
 }
 
 mod long {
+    #[test]
+    fn up_and_restore_end_whoever_is_killed() {
+        let client = isopod_testkit::small_client();
+        for seed in ["1", "2", "3", "4"] {
+            let variables =
+                [("CLIENT", &*client.to_string_lossy()), ("KILLS", "50"), ("SEED", seed)];
+            super::run_with("killed-operations", &variables);
+        }
+    }
+
     /// The step `build/clients` of `scripts/long.sh` makes the program.
     #[test]
     fn the_small_client_for_windows_runs_an_application_under_wine() {

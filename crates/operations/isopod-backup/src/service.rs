@@ -2,6 +2,7 @@
 //! own settings and the system's engine, block, and print their progress on the standard streams.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -37,10 +38,21 @@ pub trait Operation: Send + Sync {
 pub struct Progress {
     /// The entry of the trash that has the application's earlier record and data.
     pub trash_entry: Option<String>,
-    /// Whether some of the replaced data is not in that entry.
+    /// The trees that the last attempt was about to replace.
+    pub(crate) replaced: Vec<ReplacedTree>,
+    /// Whether that entry cannot undo the restore, or must not.
     pub is_irreversible: bool,
     /// Whether all data is in place. Services may have written to it since.
     pub has_data: bool,
+}
+
+/// The earlier data of one volume or path.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct ReplacedTree {
+    pub(crate) origin: isopod_trash::Origin,
+    pub(crate) target: PathBuf,
+    /// It tells the earlier tree from the restored one, wherever each of them lies.
+    pub(crate) inode: u64,
 }
 
 /// The refusal of a plan that replaces something, for lack of a terminal to ask on.
@@ -129,6 +141,12 @@ impl Backups {
         self.0.operation = Some(operation);
         restore::operation::carry_out(&self.0, order)
     }
+}
+
+/// Moves the trees that an interrupted exchange has left beside their targets to the restore's entry of
+/// the trash. Returns whether each earlier tree is then there, or still in its place.
+pub fn secure_replaced(data_root: &Path, application: &str, progress: &Progress) -> Result<bool> {
+    restore::grace::secure(data_root, application, progress)
 }
 
 /// Removes the notes of an application's failed restore, after its earlier data is back.

@@ -43,7 +43,7 @@ pub use error::Error;
 pub use location::{Location, Variables};
 pub use lock::{Access, Lock};
 pub use maintenance::{Damage, DamagedSnapshot};
-pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage};
+pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage, stage_of};
 pub use repository::{Listing, Repository, Retention, Snapshot};
 pub use store::Relay;
 pub use store::ssh_options;

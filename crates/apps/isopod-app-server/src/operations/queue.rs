@@ -104,6 +104,14 @@ impl Queue {
             bail!(Problem::new(Code::Busy, message));
         }
 
+        // Each holds the machine's turn, which its scheduled backup and a restore need too.
+        let is_backup = |command: &str| command == Change::Backup.command();
+        if is_backup(request.change.command())
+            && earlier.iter().any(|(_, it)| is_backup(&it.author.command))
+        {
+            bail!(Problem::new(Code::Busy, format!("a backup of {name} is under way already")));
+        }
+
         let is_queued = is_queued(request);
         let after = earlier.iter().filter(|(_, it)| is_queued && it.is_queued);
         let claimed = if request.author.is_empty() { "the API" } else { &request.author };

@@ -8,8 +8,8 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use isopod_app_api::{
-    App, AppHealth, AppList, BackupSummary, Caller, Code, ComposeFile, Output, Problem, Scope,
-    VariableSummary, WARNING_HEADER,
+    App, AppHealth, AppList, AppSource, BackupSummary, Caller, Code, ComposeFile, Output, Problem,
+    Role, Scope, VariableSummary, WARNING_HEADER,
 };
 use isopod_app_cluster::console::{self, Console};
 use isopod_base::lock;
@@ -154,25 +154,24 @@ pub(super) async fn jobs(
     .await
 }
 
-/// Returns the compose files of the release that runs on the engine, in the order of their merging.
-/// The list is empty if the server lacks them, or if the services come from several deployments.
+/// Returns the compose files of an application on the engine, if all its services come from one deployment.
 #[utoipa::path(
     get,
     path = "/v1/apps/{name}/source",
     params(("name" = String, Path)),
-    responses((status = OK, body = Vec<ComposeFile>), (status = "default", body = Problem)),
+    responses((status = OK, body = AppSource), (status = "default", body = Problem)),
 )]
 pub(super) async fn source(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
     Path(name): Path<String>,
-) -> Answer<Json<Vec<ComposeFile>>> {
+) -> Answer<Json<AppSource>> {
     check_name(&name)?;
     authorize(&caller, Access::Output(&name, &Scope::default()))?;
     let directories =
         Directories { data_root: &queue.machine.data_root, run_directory: ".".as_ref() };
     let Some(source) = isopod_release::read_source(directories, &name)? else {
-        return Ok(Json(Vec::new()));
+        return Ok(Json(AppSource::default()));
     };
 
     let file = |path: &std::path::PathBuf| {
@@ -182,7 +181,9 @@ pub(super) async fn source(
             text: source.texts.get(path)?.clone(),
         })
     };
-    Ok(Json(source.compose_files.iter().filter_map(file).collect()))
+    let checkout = source.checkout.as_ref().unwrap_or(&source.directory).display().to_string();
+    let files = source.compose_files.iter().filter_map(file).collect();
+    Ok(Json(AppSource { checkout: Some(checkout), files }))
 }
 
 /// Lists the application's backups in the server's repository, the oldest first.
@@ -200,7 +201,14 @@ pub(super) async fn backups(
     check_name(&name)?;
     authorize(&caller, Access::Read(&name, &Scope::default()))?;
     let list = move || crate::backups::open(&queue.machine)?.list(&name);
-    Ok(Json(tokio::task::spawn_blocking(list).await??))
+    match tokio::task::spawn_blocking(list).await? {
+        // The cause names the repository, and files of the server.
+        Err(_) if caller.role != Role::Admin => {
+            let message = "the server's backups cannot be listed: an admin sees the cause";
+            Err(Problem::new(Code::Failed, message).into())
+        }
+        listed => Ok(Json(listed?)),
+    }
 }
 
 /// Judges the applications and the other compose projects of the engine.

@@ -5,13 +5,17 @@
 //!                                              └─────────┴─▶ put the earlier data and release back
 //! ```
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app::{Loss, LossClass, Place};
 use isopod_app_api::{Change, Code, EventKind, Request, Restore, SetVariables, TrashId};
 use isopod_app_service::{Error as Refusal, Requester};
-use isopod_backup::service::{NeedsConsent, Operation, Progress, RestoreOrder, forget_restore};
+use isopod_backup::service::{
+    NeedsConsent, Operation, Progress, RestoreOrder, forget_restore, secure_replaced,
+};
 use isopod_base::lock;
 use isopod_release::Directories;
 use isopod_trash::Trash;
@@ -22,6 +26,10 @@ use crate::problem_of;
 
 /// The cluster's futures are large in an unoptimised build.
 const STACK_BYTES: usize = 8 << 20;
+/// The time in which a restore that has begun tries to reach its repository again. After a reboot the
+/// network may come late, and a scheduled backup may hold the machine's lock.
+const RESUME_PATIENCE: Duration = Duration::from_secs(15 * 60);
+const RESUME_PAUSE: Duration = Duration::from_secs(5);
 
 /// A restore's link to its worker.
 struct Restoring {
@@ -57,10 +65,7 @@ impl Worker {
 
         let result = match earlier_failure {
             Some(cause) => Err(anyhow!(cause)),
-            None => {
-                let (restoring, terms) = (Arc::clone(&restoring), terms.clone());
-                self.blocking(move || restoring.attempt(&terms)).await
-            }
+            None => restoring.persist(terms).await,
         };
         let result = match result {
             Err(error) => Err(restoring.undo(error).await),
@@ -95,7 +100,48 @@ impl Worker {
 }
 
 impl Restoring {
+    /// Makes an attempt. One that goes on with an interrupted restore is repeated until it gets to its plan.
+    async fn persist(self: &Arc<Self>, terms: &Restore) -> Result<()> {
+        let is_resumed = self.progress().is_some();
+        let deadline = Instant::now() + RESUME_PATIENCE;
+        let mut last_cause = String::new();
+        loop {
+            let (own, terms) = (Arc::clone(self), terms.clone());
+            let Err(error) = self.worker.blocking(move || own.attempt(&terms)).await else {
+                return Ok(());
+            };
+            let has_planned = self.worker.is_committed.load(Ordering::Relaxed);
+            let has_engine = Directories::engine().version().await.is_ok();
+            if !is_resumed || has_planned || !has_engine || Instant::now() > deadline {
+                return Err(error);
+            }
+
+            let cause = format!("the restore cannot go on yet: {error:#}");
+            if cause != last_cause {
+                self.worker.push(EventKind::Warning, &cause);
+                last_cause = cause;
+            }
+            tokio::time::sleep(RESUME_PAUSE).await;
+        }
+    }
+
+    /// Completes the entry of the trash. Returns it if it has all that the restore has replaced.
+    fn secure(&self) -> Result<Option<String>> {
+        let Some(mut progress) = self.progress() else { return Ok(None) };
+        let Worker { header, request, .. } = &*self.worker;
+        if !secure_replaced(&header.machine.data_root, &request.application, &progress)? {
+            progress.is_irreversible = true;
+            self.update(|journal| journal.progress = progress.clone())?;
+        }
+        Ok(progress.trash_entry.filter(|_| !progress.is_irreversible))
+    }
+
     fn attempt(self: Arc<Self>, terms: &Restore) -> Result<()> {
+        // Planning deletes what an interrupted attempt has left beside the targets.
+        if self.progress().is_some_and(|progress| !progress.has_data) {
+            self.secure()?;
+        }
+
         let worker = Arc::clone(&self.worker);
         let Request { application, scope, is_dry_run, accepted_losses, .. } = &worker.request;
         let text = format!(
@@ -120,18 +166,24 @@ impl Restoring {
 
     /// Puts back what a failed restore has replaced, if the trash has all of it. Returns the error to report.
     async fn undo(&self, error: anyhow::Error) -> anyhow::Error {
-        let Some(Progress { trash_entry: Some(entry), is_irreversible: false, .. }) =
-            self.progress()
-        else {
-            return error;
-        };
         if Directories::engine().version().await.is_err() {
             return error;
         }
+        // An undoing that was interrupted has taken some of the trees out again.
+        let is_repeated = lock(&self.journal).as_ref().is_some_and(|it| it.failure.is_some());
+        let entry = match is_repeated {
+            true => Ok(self.progress().and_then(|progress| progress.trash_entry)),
+            false => self.secure(),
+        };
+        let entry = match entry {
+            Ok(Some(entry)) => entry,
+            Ok(None) => return error,
+            Err(later) => return anyhow!("{error:#}\nThe restore cannot be undone: {later:#}"),
+        };
 
         let cause = isopod_base::chain(error.as_ref()).to_string();
         self.worker.push(EventKind::Warning, "the restore has failed, and is undone");
-        match self.put_back(&entry, &cause).await {
+        match self.put_back(&entry, &cause, is_repeated).await {
             Ok(()) => {
                 anyhow!("{cause}\nThe restore was undone: the earlier data and release are back.")
             }
@@ -144,8 +196,7 @@ impl Restoring {
         }
     }
 
-    async fn put_back(&self, entry: &str, cause: &str) -> Result<()> {
-        let is_repeated = lock(&self.journal).as_ref().is_some_and(|it| it.failure.is_some());
+    async fn put_back(&self, entry: &str, cause: &str, is_repeated: bool) -> Result<()> {
         self.update(|journal| journal.failure = Some(cause.to_owned()))?;
 
         // An entry is erased once it is back, which an interrupted worker may have achieved.
@@ -190,14 +241,19 @@ impl Operation for Restoring {
     fn record(&self, progress: Progress) -> Result<()> {
         // The first call follows the plan, which must not be mixed with the steps on the other stream.
         self.worker.pass_output_on();
+        self.worker.is_committed.store(true, Ordering::Relaxed);
         self.update(|journal| journal.progress = progress)
     }
 
     fn set_variables(&self, terms: SetVariables) -> Result<()> {
+        // A request with the ID of a release that has failed would only repeat that verdict.
+        let id =
+            format!("{}-{}", self.requester.id, if terms.no_release { "store" } else { "release" });
+        let requester = Requester { id, ..self.requester.clone() };
         let change = Change::SetVariables(terms.into());
         let request = Request::new(&self.worker.request.application, change);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let work = Box::pin(self.worker.on_engine(&request, self.requester.clone()));
+        let work = Box::pin(self.worker.on_engine(&request, requester));
         tokio::task::LocalSet::new().block_on(&runtime, work).map(drop)
     }
 }

@@ -193,10 +193,13 @@ impl Worker<'_> {
         let saved = self.store.in_directory(entry.record_directory());
         let application = self.store.replace_with(&saved)?;
 
-        let values = saved.variables()?.own.into_iter().map(|(name, it)| (name, Some(it)));
-        let changes = VariableChanges { is_for_previews: false, values: values.collect() };
-        if !changes.values.is_empty() {
-            self.engine.client.apps().change_variables(self.engine.name, &changes).await?;
+        let variables = saved.variables()?;
+        for (is_for_previews, stored) in [(false, variables.own), (true, variables.previews)] {
+            let values = stored.into_iter().map(|(name, it)| (name, Some(it))).collect();
+            let changes = VariableChanges { is_for_previews, values };
+            if !changes.values.is_empty() {
+                self.engine.client.apps().change_variables(self.engine.name, &changes).await?;
+            }
         }
         Ok(application)
     }

@@ -72,15 +72,17 @@ pub(crate) async fn preview(dashboard: &Dashboard, proposal: Proposal) -> Result
             let tree = repository.export(&source.commit, scratch.path()).await?;
             draft.text = read_definition(&tree, &relative)?;
             if draft.format == Format::Compose {
-                upload::complete_checkout(&application, &source.commit, &tree, &relative)?;
+                upload::complete_checkout(&application, &source.commit, &tree)
+                    .map_err(describe)
+                    .map_err(Failure::refused)?;
             }
-            tree.join(relative)
+            tree.join(&relative)
         }
         None => {
             // A compose file lies beside the files that it names. The site runs its own copy of them.
             let is_compose = draft.format == Format::Compose;
             let directory = if is_compose { application.files() } else { scratch.path().into() };
-            let file = directory.join(relative);
+            let file = directory.join(&relative);
             files::replace_volatile(&file, draft.text.as_bytes(), 0o600)?;
             file
         }
@@ -95,9 +97,17 @@ pub(crate) async fn preview(dashboard: &Dashboard, proposal: Proposal) -> Result
     }
 
     let terms = upload::send(&dashboard.options, &application, definition).await;
-    let terms = terms.map_err(|error| refused(isopod_base::chain(error.as_ref()).to_string()))?;
+    let terms = terms.map_err(describe).map_err(refused)?;
+    if let Some(source) = &draft.git {
+        let checked = upload::refuse_stale_mounts(&application, &source.commit, &relative, &terms);
+        checked.map_err(describe).map_err(refused)?;
+    }
     application.remember(&draft)?;
     Ok(Preview { draft, plan: String::new(), terms: Some(terms) })
+}
+
+fn describe(error: anyhow::Error) -> String {
+    isopod_base::chain(error.as_ref()).to_string()
 }
 
 /// Applies manifests, and returns the command's output.

@@ -1,9 +1,10 @@
 //! Refuses the name of a compose project that the page has not deployed.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
+use isopod_app_api::AppSource;
 use isopod_client::api::apps::{Lookup, Place};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -11,6 +12,7 @@ use serde::de::IgnoredAny;
 use super::record::Application;
 use crate::reply::Failure;
 use crate::server::Dashboard;
+use crate::site;
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const DIRECTORY_LABEL: &str = "com.docker.compose.project.working_dir";
@@ -34,8 +36,12 @@ pub(super) async fn refuse(
     let taken = |reason: String| Err(Failure::refused(format!("{reason}: choose another name")));
 
     if let Lookup::Known(record) = engine.apps().find(name).await? {
-        let directory = &record.inventory.directory;
-        let is_own = directory.starts_with(&application.folder);
+        let source: AppSource = site::get(dashboard, &format!("/v1/apps/{name}/source")).await?;
+        let directory = source.checkout.map_or(record.inventory.directory.clone(), PathBuf::from);
+        // The server forgets the files of an application that is down, or whose first release has failed.
+        let is_remains = record.current.is_none() && source.files.is_empty();
+        let is_own =
+            directory.starts_with(&application.folder) || is_remains && application.is_known();
         match record.place {
             Place::Cluster { .. } => return taken(format!("{name} runs on the cluster")),
             Place::Elsewhere { host } => return taken(format!("{name} has moved to {host}")),

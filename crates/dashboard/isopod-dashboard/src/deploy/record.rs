@@ -153,6 +153,11 @@ impl Application {
             .map_err(FileError::at("create", &self.folder))
     }
 
+    /// Reports whether the page has previewed or deployed it before.
+    pub(crate) fn is_known(&self) -> bool {
+        self.draft.is_some() || !self.revisions.is_empty()
+    }
+
     /// Keeps a draft for the editor.
     pub(crate) fn remember(&self, draft: &Draft) -> Result<(), FileError> {
         let file = serde_json::json!({"version": FORMAT, "draft": draft});

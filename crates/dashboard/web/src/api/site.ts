@@ -2,9 +2,9 @@
 
 import type {
   AppHealth,
+  AppSource,
   BackupSummary,
   CheckpointList,
-  ComposeFile,
   JobHistory,
   Operation,
   Output,
@@ -93,7 +93,7 @@ export function backupsOf({ name }: ProjectName) {
 }
 
 export function composeFiles(name: string) {
-  return source<ComposeFile[]>({ name }, "source", 60_000);
+  return source<AppSource>({ name }, "source", 60_000);
 }
 
 /** Returns the server's verdicts on the engine's applications, or on one. */

@@ -133,7 +133,7 @@ export function RevisionsPage({ name }: { name: string }) {
         {() => {
           if (!own) return <Empty title="There is no such application" />;
           if (!isCompose) return workbench(own);
-          return <Loaded live={files}>{([file]) => workbench(own, file?.text)}</Loaded>;
+          return <Loaded live={files}>{({ files: [file] }) => workbench(own, file?.text)}</Loaded>;
         }}
       </Loaded>
     </Page>

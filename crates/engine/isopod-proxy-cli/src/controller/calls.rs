@@ -248,7 +248,8 @@ impl Controller<'_> {
         let trial = match is_planned && self.domains.maintenance.is_empty() {
             true => self.plan.of_service(&container.service),
             false => {
-                plan::trial(&container, all, self.plan_options(), self.domains.claims.as_deref())
+                let all = Vec::from_iter(all.iter().chain(&self.site).cloned());
+                plan::trial(&container, &all, self.plan_options(), self.domains.claims.as_deref())
             }
         };
 

@@ -52,6 +52,13 @@ is https://isopod.localhost isopod site expose
 sed -i 's/shop.localhost/isopod.localhost/' compose.yaml
 fails isopod.localhost client up
 sed -i 's/isopod.localhost/shop.localhost/' compose.yaml
+for labels in '' '-l com.docker.compose.project=@site -l com.docker.compose.service=api'; do
+    # shellcheck disable=SC2086
+    isopod run -d --name rival -l isopod.proxy.domain=isopod.localhost -l isopod.proxy.path=/v1 -l isopod.proxy.port=80 $labels demo httpd -f
+    isopod proxy ls
+    is 401 status https://isopod.localhost/v1/apps
+    isopod rm -f rival
+done
 
 # The proxy has the server started again.
 kill -KILL "$(pgrep -f '^isopod site-server')"

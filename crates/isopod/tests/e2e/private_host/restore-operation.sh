@@ -71,6 +71,11 @@ await grep -q 'Starting container/shop-db-1' reboot.log
 await isopod exec shop-db-1 sh -c 'echo newest >/rows/a'
 kill -KILL "$(pgrep -f '^isopod restore')" "$(pgrep -f '^isopod site-server')" "$(pgrep -f '^isopod site-worker')"
 rm -r /run/isopod/apps/operations $gate/health
+# Its repository comes late.
+mv /var/lib/repository /var/lib/unmounted
+events() { site "/operations/$(site /operations | jq -r '.[-1].id')/events" --no-buffer --max-time 1 || :; }
+await eval 'events | grep "cannot go on yet"'
+mv /var/lib/unmounted /var/lib/repository
 await is_idle
 is 'newest saved saved' state
 is '' journals
@@ -84,4 +89,15 @@ fails 'The restore was undone' restore "$backup" --yes
 is 'later later later' state
 isopod port shop-web-1 | grep 8082
 is '' journals
+
+# The undoing needs no client, and has the previews' variables too.
+echo preview | isopod env set --previews KEY
+rm -f $gate/stopping && touch $gate/stop
+restore "$backup" --yes &
+await test -e $gate/stopping
+kill -KILL "$(pgrep -f '^isopod restore')"
+rm $gate/stop
+await is_idle
+is 'later later later' state
+is KEY eval "isopod env ls --previews -o json | jq -r '.[].name'"
 isopod backup

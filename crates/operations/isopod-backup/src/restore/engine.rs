@@ -274,6 +274,12 @@ impl<'a> EnginePlan<'a> {
         Ok(())
     }
 
+    /// Reports whether an exchange of the trees back would undo this plan after a failure. It would not
+    /// take a dump out of its database, and the user has agreed to the containers that stay out.
+    pub(super) fn is_reversible(&self) -> bool {
+        self.loads.is_empty() && self.containers.withheld.is_empty()
+    }
+
     /// Describes a restore that has failed.
     pub(super) fn unfinished(&self) -> String {
         let stopped = self.all_stopped().join(", ");

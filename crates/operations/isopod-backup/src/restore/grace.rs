@@ -1,17 +1,19 @@
 //! Moves the data that a restore replaces to the trash, with the record that belonged to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use isopod_client::api::apps::{self, DIRECTORY, RECORD_FILE};
 use isopod_trash::{OpenEntry, Origin, Trash};
 
-use super::transfer::{Replaced, Staged};
+use super::transfer::{Replaced, Staged, Transfer};
 use super::{Outline, Session};
 use crate::engine::PROJECT_LABEL;
 use crate::manifest::{Data, Owner};
 use crate::output::{say, warn};
+use crate::service::{Progress, ReplacedTree};
 
 /// The entries of one restore, by application.
 #[derive(Default)]
@@ -29,7 +31,8 @@ impl Grace {
         let records = session.engine_root.join(DIRECTORY);
         let transfers = staged.transfers();
         let losing = transfers.iter().filter(|it| outline.occupied.contains(&it.target));
-        let owners = BTreeSet::from_iter(losing.map(|it| owner_of(session, it.data)));
+        let losing = Vec::from_iter(losing);
+        let owners = BTreeSet::from_iter(losing.iter().map(|it| owner_of(session, it.data)));
         let mut names = BTreeSet::from_iter(owners.iter().copied().flatten());
         names.extend(outline.losing_variables.iter().map(String::as_str));
         names.retain(|name| records.join(name).join(RECORD_FILE).exists());
@@ -38,7 +41,12 @@ impl Grace {
         let first = grace.entries.first_key_value();
         let has_all =
             owners.iter().all(|owner| first.is_some_and(|(name, _)| *owner == Some(name)));
+        let replaced = Vec::from_iter(losing.iter().filter_map(|Transfer { data, target }| {
+            let origin = origin_of(session, data, target);
+            Some(ReplacedTree { origin, target: target.clone(), inode: inode_of(target)? })
+        }));
         session.settings.record(|progress| {
+            progress.replaced = replaced;
             progress.trash_entry =
                 first.map(|(_, it)| it.id.clone()).or(progress.trash_entry.take());
             progress.is_irreversible |= !has_all || !staged.is_exchange_whole();
@@ -95,6 +103,28 @@ impl Grace {
     }
 }
 
+/// See [`crate::service::secure_replaced`].
+pub(crate) fn secure(data_root: &Path, application: &str, progress: &Progress) -> Result<bool> {
+    let Some(id) = &progress.trash_entry else { return Ok(progress.replaced.is_empty()) };
+    let mut entry = Trash::of(data_root).open(application, id)?;
+
+    let mut has_all = true;
+    for ReplacedTree { origin, target, inode } in &progress.replaced {
+        let stage = isopod_restic::stage_of(target);
+        if inode_of(&stage) == Some(*inode) {
+            entry.add(origin.clone(), &stage)?;
+        }
+        let is_kept = entry.items.iter().any(|it| it.origin == *origin && it.is_present());
+        has_all &= is_kept || inode_of(target) == Some(*inode);
+    }
+    Ok(has_all)
+}
+
+/// Returns `None` for a path that does not exist, or cannot be examined.
+fn inode_of(path: &Path) -> Option<u64> {
+    path.symlink_metadata().ok().map(|metadata| metadata.ino())
+}
+
 /// Returns the project that data belongs to.
 fn owner_of<'a>(session: &Session<'a>, data: &'a Data) -> Option<&'a str> {
     let manifest = session.manifest;
@@ -137,5 +167,56 @@ fn start_site_server(session: &Session<'_>) {
     let engine = session.engine;
     if let Err(error) = engine.run(engine.site().trash()) {
         warn(format!("the trash is emptied only after the engine's next start: {error}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_earlier_tree_is_kept_wherever_an_exchange_was_interrupted() -> Result<()> {
+        for (steps, is_whole, kept) in [(0, true, 0), (1, true, 1), (2, false, 0)] {
+            let root = tempfile::tempdir()?;
+            let target = root.path().join("data");
+            let stage = isopod_restic::stage_of(&target);
+            fs::write(&target, "earlier")?;
+            fs::write(&stage, "restored")?;
+
+            let trash = Trash::of(root.path());
+            let id = trash.create("shop", &apps::author("restore"))?.id.clone();
+            let inode = inode_of(&target).context("it exists")?;
+            let tree = ReplacedTree {
+                origin: Origin::Path(target.clone()),
+                target: target.clone(),
+                inode,
+            };
+            let progress = Progress {
+                trash_entry: Some(id.clone()),
+                replaced: vec![tree],
+                ..Progress::default()
+            };
+            if steps >= 1 {
+                let here = rustix::fs::CWD;
+                rustix::fs::renameat_with(
+                    here,
+                    &stage,
+                    here,
+                    &target,
+                    rustix::fs::RenameFlags::EXCHANGE,
+                )?;
+            }
+            if steps >= 2 {
+                fs::remove_file(&stage)?;
+            }
+
+            assert_eq!(secure(root.path(), "shop", &progress)?, is_whole, "{steps}");
+            let items = &trash.open("shop", &id)?.items.clone();
+            let texts = items.iter().map(|it| fs::read_to_string(&it.location));
+            assert_eq!(texts.collect::<Result<Vec<_>, _>>()?, vec!["earlier"; kept]);
+        }
+        Ok(())
     }
 }

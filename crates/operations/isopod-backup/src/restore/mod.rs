@@ -8,7 +8,7 @@ mod dependencies;
 mod dumps;
 mod engine;
 mod files;
-mod grace;
+pub(crate) mod grace;
 mod health;
 mod hold;
 mod images;

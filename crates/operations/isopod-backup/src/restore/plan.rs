@@ -204,6 +204,8 @@ impl<'a> Plan<'a> {
                 self.outline.occupied.contains(target)
                     || session.manifest.is_application_record(data)
             })?;
+            let is_reversible = self.engine.is_reversible();
+            session.settings.record(|progress| progress.is_irreversible |= !is_reversible)?;
             Grace::begin(session, staged, &self.outline)
         };
         let mut grace = match prepare() {

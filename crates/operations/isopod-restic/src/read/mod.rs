@@ -16,7 +16,7 @@ use rustic_core::TreeId;
 use rustic_core::repofile::Node;
 
 pub use self::compare::Difference;
-pub use self::replace::{Stage, keep_previous, remove_stage};
+pub use self::replace::{Stage, keep_previous, remove_stage, stage_of};
 use crate::blobs::Blobs;
 use crate::format::{Handle, MIN_CHUNK_BYTES, hash, node};
 use crate::maintenance::{LOSS_RECORD, LossRecord};

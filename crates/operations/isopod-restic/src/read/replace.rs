@@ -176,12 +176,18 @@ pub fn keep_previous(previous: &Path) -> Result<PathBuf> {
     Ok(kept)
 }
 
-/// Deletes what a restore has left beside a target, if anything.
-pub fn remove_stage(target: &Path) -> Result<()> {
+/// Returns the place of a target's stage, which after the exchange has the previous tree.
+#[must_use]
+pub fn stage_of(target: &Path) -> PathBuf {
     let name = stage_name(target);
     // A stage that is missed because `target` cannot be examined only takes space until the next restore.
     let is_mounted = is_mount_point(CWD, target) && target.is_dir();
-    let stage = if is_mounted { target.join(name) } else { target.with_file_name(name) };
+    if is_mounted { target.join(name) } else { target.with_file_name(name) }
+}
+
+/// Deletes what a restore has left beside a target, if anything.
+pub fn remove_stage(target: &Path) -> Result<()> {
+    let stage = stage_of(target);
     remove(&stage).map_err(Error::file("remove", &stage))
 }
 
