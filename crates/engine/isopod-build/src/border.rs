@@ -72,6 +72,8 @@ pub enum MountSource {
 pub struct Exit {
     /// Its exit code, 128 + n if a signal ended it.
     pub code: i32,
+    /// Whether it has failed after the kernel killed one of its processes for lack of memory.
+    pub is_out_of_memory: bool,
 }
 
 /// A downloaded file.

@@ -132,10 +132,31 @@ impl Host {
     }
 }
 
+impl Host {
+    /// Reports whether a weight for IO is known to work. In cgroup v2 the controller has one only if the
+    /// kernel has BFQ or the cost model, and only groups below the root show that.
+    pub(crate) fn has_io_weight(&self) -> bool {
+        let has_file = |group: std::fs::DirEntry| {
+            ["io.weight", "io.bfq.weight"].iter().any(|name| group.path().join(name).exists())
+        };
+        let groups = || std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten();
+        self.io.weight && (self.cgroup_version == 1 || groups().any(has_file))
+    }
+}
+
 pub(crate) fn total_memory() -> u64 {
+    memory_bytes("MemTotal:")
+}
+
+/// Returns the memory that a new program can have without swapping, or 0 if that is not known.
+pub(crate) fn available_memory() -> u64 {
+    memory_bytes("MemAvailable:")
+}
+
+fn memory_bytes(key: &str) -> u64 {
     let info = read_to_string("/proc/meminfo").unwrap_or_default();
     info.lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))
+        .find_map(|line| line.strip_prefix(key))
         .and_then(|rest| rest.trim().trim_end_matches("kB").trim().parse::<u64>().ok())
         .map_or(0, |kib| kib * 1024)
 }

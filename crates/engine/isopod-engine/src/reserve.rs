@@ -35,7 +35,7 @@ const REFILL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct DiskSpace {
     pub(crate) total_bytes: u64,
     pub(crate) free_bytes: u64,
-    free_inodes: u64,
+    pub(crate) free_inodes: u64,
 }
 
 impl DiskSpace {

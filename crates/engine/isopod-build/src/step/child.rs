@@ -19,6 +19,9 @@ use rustix::process::{WaitIdOptions, waitid};
 
 use super::message::{Answer, MESSAGE_BYTES, MOUNTS, Order, place};
 
+/// The exit code after `SIGKILL`.
+const KILLED: i32 = 128 + 9;
+
 /// `isopod build-step`: standard input is the socket to the engine. Returns the exit code.
 #[must_use]
 pub fn main(args: Vec<OsString>) -> i32 {
@@ -85,15 +88,21 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
 
     let code = wait(socket, &created.pidfd).map_err(failed_to("wait for the command"));
     // A failed cleanup must not hide the command's exit code, and this process has no log.
+    let mut oom_kills = None;
     match runtime.load(&order.id) {
         Ok(container) => {
+            oom_kills = container.cgroup().ok().and_then(|cgroup| cgroup.oom_kills().ok());
             let _ = container.delete(true);
         }
         Err(_) => {
             let _ = runtime.delete_remains(&order.id);
         }
     }
-    Ok(code?.map(Answer::Exited))
+    // systemd removes an empty cgroup with its counters, and then only the signal tells.
+    let is_out_of_memory = |code| oom_kills.map_or(code == KILLED, |kills| code != 0 && kills > 0);
+    Ok(code?.map(|code| {
+        if is_out_of_memory(code) { Answer::OutOfMemory(code) } else { Answer::Exited(code) }
+    }))
 }
 
 fn failed_to<E: Into<io::Error>>(action: &'static str) -> impl FnOnce(E) -> String {

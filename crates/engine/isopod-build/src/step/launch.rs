@@ -81,7 +81,8 @@ pub fn launch(
     // This only reaps the helper: its answer came through the socket.
     let _ = child.wait();
     match outcome? {
-        Some(Answer::Exited(code)) => Ok(Exit { code }),
+        Some(Answer::Exited(code)) => Ok(Exit { code, is_out_of_memory: false }),
+        Some(Answer::OutOfMemory(code)) => Ok(Exit { code, is_out_of_memory: true }),
         Some(Answer::Failed(reason)) => Err(BorderError::new(reason)),
         None if cancel.is_cancelled() => Err(BorderError::new("the build was cancelled")),
         None => Err(BorderError::new("the process of a build step died")),

@@ -26,6 +26,8 @@ pub(super) struct Order {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     Exited(i32),
+    /// The same, for a failure after the kernel has killed a process for lack of memory.
+    OutOfMemory(i32),
     Failed(String),
 }
 

@@ -2,8 +2,8 @@
 
 use super::context::Prepared;
 use super::{
-    BuildImage, BuildOptions, BuildProgress, BuildService, emulation, failed, refused, remote,
-    sandbox, warn,
+    BuildImage, BuildOptions, BuildProgress, BuildService, emulation, failed, limits, refused,
+    remote, sandbox, warn,
 };
 use crate::background::blocking;
 use crate::error::{Error, Result};
@@ -42,7 +42,7 @@ impl Job {
         if self.options.is_classic && !self.request.cache_from.is_empty() && caches.is_empty() {
             self.request.build.no_cache = true;
         }
-        let built = self.build().await;
+        let built = self.build_within_disk().await;
         self.service.release_caches(caches).await;
         let image = built?;
 
@@ -76,6 +76,25 @@ impl Job {
             builds.extend(self.plan().await?);
         }
         self.lint(&builds).await
+    }
+
+    /// Builds, and gives up before the disk of the machine's services is full.
+    async fn build_within_disk(&mut self) -> Result<Image> {
+        let (service, cancel) = (Arc::clone(&self.service), self.cancel.clone());
+        let is_watched = service.specs.host_of_services().is_some();
+        let mut build = std::pin::pin!(self.build());
+        let cause = tokio::select! {
+            built = &mut build => return built,
+            cause = limits::watch_disk(&service.config.data_root), if is_watched => cause,
+        };
+
+        cancel.cancel();
+        // The step's files are gone when this returns. A build that was about to end has its image.
+        let built = build.await;
+        tracing::warn!("a build has left too little of the disk");
+        // Its earlier steps and its cache mounts are still in the cache.
+        service.settings.request_budget_check();
+        built.map_err(|_| cause)
     }
 
     async fn build(&mut self) -> Result<Image> {

@@ -8,6 +8,7 @@ mod context;
 mod emulation;
 mod job;
 mod keychain;
+mod limits;
 mod mirror;
 mod mirrors;
 mod remote;

@@ -1,7 +1,7 @@
 //! `RUN` in a container: the same confinement as any container of the engine, under a helper
 //! process that ends with the engine.
 
-use super::BuildService;
+use super::{BuildService, limits};
 use crate::container_store::Record;
 use crate::directory::make_directory;
 use crate::error::{Error, Result};
@@ -41,11 +41,19 @@ impl Sandboxes for StepRunner {
     ) -> Result<Exit, BorderError> {
         let place = StepDirectories::make(&self.service.config, sandbox.id).map_err(text)?;
         let mut record = self.record(&sandbox).map_err(text)?;
+        let limit_bytes = self.service.specs.host_of_services().and_then(|host| {
+            limits::confine(&mut record.host, host, crate::host::available_memory())
+        });
         let joined =
             self.runtime.block_on(self.service.networks.join_step(&mut record)).map_err(text)?;
         let outcome = self.service.run_step(&place, &record, sandbox, cancel, output);
         self.runtime.block_on(self.service.networks.leave_step(&joined));
-        outcome
+        match (outcome?, limit_bytes) {
+            (Exit { is_out_of_memory: true, .. }, Some(limit_bytes)) => {
+                Err(BorderError::new(limits::out_of_memory(limit_bytes)))
+            }
+            (exit, _) => Ok(exit),
+        }
     }
 
     fn owner(&self, root: BorrowedFd<'_>, user: &str) -> Result<(u32, u32), BorderError> {

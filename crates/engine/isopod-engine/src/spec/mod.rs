@@ -191,6 +191,16 @@ impl SpecService {
         Ok(self.without_unsupported_swap(limits))
     }
 
+    /// Returns the host, if it runs something that is meant to stay up: a pod, or a container with a
+    /// restart policy.
+    pub(crate) fn host_of_services(&self) -> Option<&Host> {
+        let is_service = |record: &Record| {
+            record.pod.is_some() || record.host.restart_policy != crate::RestartPolicy::No
+        };
+        let all = self.containers.all();
+        all.iter().any(|it| it.status().is_alive() && it.look(is_service)).then_some(&*self.host)
+    }
+
     /// Drops the swap limit if the kernel does not account for swap.
     pub(crate) fn without_unsupported_swap(&self, mut limits: LinuxResources) -> LinuxResources {
         if !self.host.swap_limit
