@@ -262,7 +262,8 @@ fn check_ignored(repository: &Repository) -> Result<Vec<String>> {
     Ok(exposed.map(|path| format!("if {path} has secrets, add it to .dockerignore")).collect())
 }
 
-pub(crate) fn check_domain(domain: &str) -> Result<()> {
+/// Fails unless a text is a domain.
+pub fn check_domain(domain: &str) -> Result<()> {
     ensure!(
         whole(r"[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*").is_match(domain),
         "invalid domain {domain:?}: expected a name such as shop.example.com"

@@ -6,6 +6,7 @@ mod catalog;
 mod coolify;
 mod dokploy;
 mod host;
+mod known_secrets;
 mod mounts;
 mod secret;
 mod tree;
@@ -118,6 +119,7 @@ impl Template {
         self.place_mounts();
         self.place_routes()?;
         self.use_https();
+        self.replace_known_secrets();
         let settings = self.place_variables()?;
         for (name, service) in children(&mut self.compose, "services") {
             let own = self.routes.iter().filter(|route| route.service == name);

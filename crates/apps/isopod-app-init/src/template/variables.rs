@@ -112,13 +112,6 @@ impl Template {
                 empty.join(", ")
             ));
         }
-
-        let fixed_secret = pattern(r"(?m)^(\w*(?:PASSWORD|SECRET|_KEY)\w*)=.");
-        let fixed = Vec::from_iter(fixed_secret.captures_iter(&text).map(|it| it[1].to_owned()));
-        if !fixed.is_empty() {
-            let names = fixed.join(", ");
-            self.notes.push(format!("anybody can read these values in the catalogue, so store your own before `up`: {names}"));
-        }
         Ok(text)
     }
 

@@ -5,6 +5,7 @@ services:
 {{end}}
   {{$service.name}}:
     build: .
+    pull_policy: build
 {{if $service.command}}
     command: {{literal (exec $service.command)}}
 {{end}}

@@ -262,3 +262,48 @@ fn a_catalogue_may_be_a_git_repository() {
         );
     }
 }
+
+#[test]
+fn the_secrets_that_a_catalogue_spells_out_are_replaced() {
+    let template = r#"services:
+  app:
+    image: app
+    command: serve --sign 00112233445566778899aabbccddeeff
+    environment:
+      - SIGNING_KEY=00112233445566778899aabbccddeeff
+      - APP_KEY=${APP_KEY:-base64:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=}
+      - DATABASE_URL=postgres://postgres:postgres@db/postgres
+      - CACHE_PASSWORD=hunter2
+      - VAPID_PRIVATE_KEY=half-of-a-pair
+      - ALLOW_EMPTY_PASSWORD=yes
+      - TLS_KEY=/etc/tls/key
+  db:
+    image: postgres
+    environment: {POSTGRES_USER: postgres, POSTGRES_PASSWORD: postgres}
+    healthcheck: {test: pg_isready -U postgres}
+  other: {image: mysql, environment: [MYSQL_PASSWORD=built-in]}
+  cache:
+    image: redis
+    command: redis-server --requirepass hunter2
+"#;
+    let (directory, shown) = convert(&[("app.yaml", template)], "--template app");
+    let shown = shown.unwrap();
+    assert_has(&shown, &["before `up`: CACHE_PASSWORD, MYSQL_PASSWORD, VAPID_PRIVATE_KEY\n"]);
+    let (project, secrets) = load_with_secrets(&directory, &shown);
+    let [app, db] = ["app", "db"].map(|name| &project.services[name]);
+    let variable = |name: &str| app.text(&format!("environment.{name}")).unwrap();
+
+    let key = variable("SIGNING_KEY");
+    assert!(
+        key.len() == 32
+            && key.bytes().all(|it| it.is_ascii_hexdigit())
+            && !key.contains("8899aabb")
+    );
+    assert_eq!(app.words("command"), ["serve", "--sign", key]);
+    assert!(variable("APP_KEY").len() == 51 && !variable("APP_KEY").contains("AAAAAAAA"));
+
+    let password = &secrets["SECRET_POSTGRES_PASSWORD"];
+    assert_eq!(db.text("environment.POSTGRES_PASSWORD"), Some(password.as_str()));
+    assert_eq!(variable("DATABASE_URL"), format!("postgres://postgres:{password}@db/postgres"));
+    assert_eq!((db.text("image"), secrets.len()), (Some("postgres"), 3));
+}
