@@ -307,6 +307,16 @@ impl Change {
         }
     }
 
+    /// Like [`Self::command`], and a promotion names its source.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let promotion = if let Self::Up(terms) = self { terms.promotion.as_ref() } else { None };
+        match promotion {
+            Some(from) => format!("promote {} release {}", from.application, from.release),
+            None => self.command().to_owned(),
+        }
+    }
+
     /// Returns the services that it names.
     #[must_use]
     pub fn services(&self) -> &[String] {

@@ -17,6 +17,7 @@ mod change;
 mod checkpoint;
 mod event;
 mod problem;
+mod promotion;
 mod reads;
 pub mod upload;
 
@@ -28,6 +29,7 @@ pub use change::{
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use problem::{Code, Problem};
+pub use promotion::{Image, ImageList, Promotion};
 pub use reads::{
     App, AppList, AppSummary, Info, Limits, Output, TrashEntry, TrashList, VariableSummary,
 };

@@ -83,6 +83,12 @@ pub struct App {
     /// The files that the last deployment has named. The next one names them again.
     #[serde(default)]
     pub named_files: NamedFiles,
+    /// Its domains.
+    #[serde(default)]
+    pub domains: BTreeSet<String>,
+    /// Whether the server has no backups, or only old ones.
+    #[serde(default)]
+    pub lacks_backups: bool,
 }
 
 /// A stored variable, without its value.

@@ -9,6 +9,8 @@ use isopod_app::Commit;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::Promotion;
+
 /// The most entries that a manifest has.
 pub const FILES_MAX: usize = 200_000;
 /// The size of the largest file.
@@ -53,6 +55,9 @@ pub struct Up {
     pub project: ProjectChoice,
     /// The facts that only the sender's checkout has.
     pub origin: Origin,
+    /// The images of another application, which are released in place of any build.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
     /// The services, or none for all.
     pub services: Vec<String>,
     /// The numbers of replicas, by service.

@@ -12,10 +12,12 @@ mod commit;
 mod content;
 mod inputs;
 mod parcel;
+mod promotion;
 mod received;
 #[cfg(test)]
 mod tests;
 
 pub use commit::{COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit};
 pub use parcel::{Loaded, Parcel};
+pub use promotion::promoted_image;
 pub use received::Upload;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use isopod_app::Commit;
+use isopod_app_api::Promotion;
 use isopod_app_api::upload::Up;
 use isopod_compose_files::Shell;
 
@@ -25,6 +26,8 @@ pub struct Upload {
     pub tracked_mounts: BTreeSet<PathBuf>,
     /// The sources of writable mounts that are files there.
     pub file_mounts: BTreeSet<PathBuf>,
+    /// The images that take the place of builds.
+    pub promotion: Option<Promotion>,
     pub(crate) commit: Option<Commit>,
     pub(crate) lineage: Lineage,
 }
@@ -46,6 +49,7 @@ impl Upload {
             checkout: origin.checkout.clone().into(),
             tracked_mounts: paths(&origin.tracked_mounts),
             file_mounts: paths(&origin.file_mounts),
+            promotion: terms.promotion.clone(),
             commit: origin.commit.clone(),
             lineage: Lineage {
                 root: origin.commit.as_ref().map(|it| it.root.clone()).unwrap_or_default(),

@@ -27,8 +27,10 @@ mod logs;
 mod named_files;
 mod once;
 mod one;
+mod passwords;
 mod plain;
 mod project;
+mod promote;
 mod ps;
 mod pushed;
 mod release;
@@ -44,7 +46,7 @@ mod watch;
 use isopod_docker_cli::commands::Command;
 
 pub use cluster::PART as CLUSTER_PART;
-pub use isopod_app_commands::flags::rewrite;
+pub use isopod_app_commands::flags::{ENVIRONMENT, rewrite};
 pub use shorthand::run_or_find_service;
 pub use uploaded::worker_main;
 
@@ -54,6 +56,7 @@ pub const COMMANDS: &[&Command] = &[
     &up::UP,
     &up::COMPOSE_UP,
     &up::CREATE,
+    &promote::PROMOTE,
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
     &plain::RELEASES,

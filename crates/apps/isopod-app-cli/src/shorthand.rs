@@ -43,6 +43,9 @@ pub async fn run_or_find_service(
         session.is_host_named || !has_servers_file()?,
         "this directory has {SERVERS_FILE}: put --host before the command, or use `isopod compose` for this machine's copy"
     );
+    if session.client.endpoint.is_ssh() {
+        isopod_app_commands::environments::refuse_guess()?;
+    }
 
     let mut words = args::spell(&flags, command.flags);
     if is_exec {

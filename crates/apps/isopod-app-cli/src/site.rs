@@ -35,7 +35,7 @@ pub(super) struct Router<'a> {
     scope: Scope,
     /// Whether the server finds the application's place. Otherwise this process does.
     is_placed_by_server: bool,
-    server: Client<'a>,
+    pub(super) server: Client<'a>,
 }
 
 /// The side that answers a call.

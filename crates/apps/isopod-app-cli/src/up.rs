@@ -14,8 +14,7 @@ use isopod_app_commands::flags::{
     IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING,
     is_cluster_requested, lookup, parse_scale,
 };
-use isopod_app_commands::lifecycle;
-use isopod_app_commands::passwords::Wanted;
+use isopod_app_commands::{first_up, lifecycle};
 use isopod_app_server::Releaser;
 use isopod_app_service::{ensure_same_variables, logins};
 use isopod_client::api::apps::{self, Application, Commit, Place, StoredVariables};
@@ -35,7 +34,9 @@ use super::foreground::Foreground;
 use super::git::{self, Checkout};
 use super::project::{DataRule, Loaded, load, named, prepare, removes_orphans};
 use super::release::Draft;
-use super::{application, cluster, https, install, named_files, ps, pushed, site};
+use super::{
+    application, cluster, https, install, named_files, passwords, promote, ps, pushed, site,
+};
 
 static UP_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run containers in the background"),
@@ -274,6 +275,23 @@ impl<'a> Origin<'a> {
         }
     }
 
+    fn releaser(self) -> Option<&'a dyn Releaser> {
+        match self {
+            Self::Uploaded(uploaded) => Some(uploaded.releaser),
+            Self::Checkout | Self::Sent(_) => None,
+        }
+    }
+
+    fn read_files(self, flags: &Parsed) -> ProjectFiles {
+        let shell = self.upload().map(|upload| upload.shell.clone());
+        ProjectFiles::read(&ProjectLookup { shell, ..lookup(flags, &flags.operands) }, None)
+    }
+
+    /// The checks of a limited key have made the passwords already.
+    fn makes_passwords(self, mode: Mode) -> bool {
+        mode == Mode::Release && self.checked_variables().is_none()
+    }
+
     fn checked_variables(self) -> Option<&'a StoredVariables> {
         match self {
             Self::Checkout => None,
@@ -290,15 +308,17 @@ pub(super) async fn deploy(
     mode: Mode,
     origin: Origin<'_>,
 ) -> Result<i32> {
-    // The sender of an upload has seen to that, and so have the checks of a limited key.
-    if mode == Mode::Release && origin.upload().is_none() && origin.checked_variables().is_none() {
-        generate_passwords(&session, &flags, None).await?;
-    }
     if !is_cluster_requested(&flags)? {
         return run(session, flags, mode, origin).await;
     }
 
     cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
+    // The cluster's code reads the files again, which a pipe does not allow.
+    let named = [flags.list("file"), flags.list("env-file")].concat();
+    if origin.makes_passwords(mode) && named.iter().all(|path| Path::new(path).is_file()) {
+        passwords::generate(&session, &flags, &origin.read_files(&flags), origin.releaser())
+            .await?;
+    }
     let address = cluster::address(&session, &flags)?;
     // Only a user's own files and an administrator's push may be manifests.
     if origin.upload().is_none() && origin.checked_variables().is_none() {
@@ -306,17 +326,6 @@ pub(super) async fn deploy(
     }
     let request = UpRequest::new(address, &flags, origin.provenance())?;
     run_on_cluster(session, flags, request, origin).await
-}
-
-/// Has the server make the passwords that a project asks for. No file outside `root` is read.
-pub(super) async fn generate_passwords(
-    session: &Session,
-    flags: &Parsed,
-    root: Option<&Path>,
-) -> Result<()> {
-    let Some(wanted) = Wanted::of(&lookup(flags, &flags.operands), root) else { return Ok(()) };
-    let site = site::open(session, flags, &wanted.application)?;
-    Box::pin(wanted.generate(&site)).await
 }
 
 async fn run_on_cluster(
@@ -372,9 +381,7 @@ async fn run(
     let checkout = origin.sent().map(|it| it.tree);
     let provenance = origin.provenance();
 
-    let shell = origin.upload().map(|upload| upload.shell.clone());
-    let mut files =
-        ProjectFiles::read(&ProjectLookup { shell, ..lookup(&flags, &flags.operands) }, None);
+    let mut files = origin.read_files(&flags);
     let is_from_laptop = mode == Mode::Release
         && matches!(origin, Origin::Checkout)
         && session.client.endpoint.is_ssh();
@@ -385,7 +392,10 @@ async fn run(
         && let Some(recalled) = named_files::recall(&session, &flags, &files).await?
     {
         flags = recalled;
-        files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+        files = origin.read_files(&flags);
+    }
+    if origin.makes_passwords(mode) {
+        passwords::generate(&session, &flags, &files, origin.releaser()).await?;
     }
     let name = files.name().map(str::to_owned);
     let read = files.load_on(&session.client).await;
@@ -422,7 +432,20 @@ async fn run(
         None => DataRule::Checkout,
     };
     let loaded = prepare(&session, &flags, read, checkout, rule).await?;
-    run_on_engine(session, flags, mode, &loaded, origin).await
+    let name = &loaded.project.name;
+    let is_first = is_from_laptop
+        && application::current_record(&session, name)
+            .await?
+            .is_none_or(|it| first_up::is_first(&it.releases));
+
+    let own_flags = Parsed::with_operands(&flags, Vec::new());
+    let code = run_on_engine(Rc::clone(&session), flags, mode, &loaded, origin).await?;
+    if is_first && code == 0 {
+        let site =
+            site::Site::new(site::Router::to_engine(&session, &own_flags)?, &own_flags, name);
+        Box::pin(first_up::conclude(&site, &session.client.endpoint.to_string())).await;
+    }
+    Ok(code)
 }
 
 /// Checks a project, provides its images, and changes its containers or lets the engine do that.
@@ -455,6 +478,14 @@ async fn run_on_engine(
     match draft.as_ref().filter(|_| is_release) {
         Some(draft) => draft.check().await?,
         None => routes::check_domains(&session.client, project).await?,
+    }
+    if let Some(promotion) = origin.upload().and_then(|upload| upload.promotion.as_ref()) {
+        let is_limited = origin.checked_variables().is_some();
+        let pinned = promote::pin(&session, promotion, &to_run(project, &options), project).await?;
+        if !flags.on("dry-run") {
+            promote::tag(&session, project, &pinned, is_limited).await?;
+        }
+        executor.supervision.image_ids.extend(pinned);
     }
     if flags.on("dry-run") {
         return dry_run(&executor, project, &options, &flags, mode).await;
@@ -615,7 +646,9 @@ async fn dry_run<'a>(
     mode: Mode,
 ) -> Result<i32> {
     let mut text = String::new();
-    for action in plan_images(executor, &to_run(project, options), &image_options(flags)?).await? {
+    let mut services = to_run(project, options);
+    services.retain(|service| !executor.supervision.image_ids.contains_key(&service.name));
+    for action in plan_images(executor, &services, &image_options(flags)?).await? {
         text += &match action {
             ImageAction::Pull(_, image) => format!("  -  pull image {image}\n"),
             ImageAction::PullOrBuild(service) => {

@@ -15,7 +15,7 @@ use isopod_docker_cli::args::{Parsed, reparse};
 use isopod_docker_cli::session::{Exit, Session};
 
 use crate::up::{self, Mode, Origin, UP, Uploaded};
-use crate::{cluster, pushed};
+use crate::{cluster, passwords, pushed};
 
 /// Runs `isopod site-worker`, in a binary that has the cluster or lacks it. Returns the exit code.
 pub fn worker_main<const HAS_CLUSTER: bool>(arguments: Vec<OsString>) -> i32 {
@@ -37,11 +37,13 @@ async fn deploy(mut deployment: Deployment<'_>, has_cluster_part: bool) -> Resul
     if caller.role != Role::Admin {
         // A file that only the release could read might make it load another project than the checks.
         upload.shell.root = Some(top.to_owned());
-        // The checks must see the values that the release will get.
-        cluster::refresh_variables(&session, &flags, &request.application).await?;
         let lookup =
             ProjectLookup { shell: Some(upload.shell.clone()), ..lookup(&flags, &flags.operands) };
-        let loaded = ProjectFiles::read(&lookup, None).load_on(&session.client).await?;
+        let files = ProjectFiles::read(&lookup, None);
+        // The checks must see the values that the release will get.
+        passwords::generate(&session, &flags, &files, Some(*releaser)).await?;
+        cluster::refresh_variables(&session, &flags, &request.application).await?;
+        let loaded = files.load_on(&session.client).await?;
         pushed::check_limits(&session, &loaded.found.project, top).await?;
         checked = Some(loaded.source.stored);
     }
@@ -72,6 +74,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
     let Up {
         source: _,
         origin: _,
+        promotion,
         project,
         services,
         scale,
@@ -144,7 +147,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
     for (name, is_on) in [
         ("dry-run", &request.is_dry_run),
         ("detach", detach),
-        ("no-build", no_build),
+        ("no-build", &(*no_build || promotion.is_some())),
         ("quiet-build", quiet_build),
         ("quiet-pull", quiet_pull),
         ("force-recreate", force_recreate),

@@ -14,6 +14,7 @@
 //! ```
 
 mod follow;
+mod images;
 mod upload;
 
 use std::cell::RefCell;
@@ -21,7 +22,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use http::{Method, Response, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
@@ -43,6 +44,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// Any error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+/// A document, or another server's answer that is passed on.
+type Body = Either<Full<Bytes>, Incoming>;
 type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, BoxError>> + 'a>>;
 
 /// The failure of a call.
@@ -71,7 +74,7 @@ pub struct Client<'a> {
     /// Receives the problems that did not keep a call from succeeding.
     pub on_warning: fn(&str),
     connect: Box<dyn Fn() -> Connecting<'a> + 'a>,
-    idle: RefCell<Option<SendRequest<Full<Bytes>>>>,
+    idle: RefCell<Option<SendRequest<Body>>>,
 }
 
 impl<'a> Client<'a> {
@@ -148,6 +151,15 @@ impl<'a> Client<'a> {
         path: &str,
         body: Bytes,
     ) -> Result<Response<Incoming>, Error> {
+        self.send_body(method, path, Either::Left(Full::new(body))).await
+    }
+
+    async fn send_body(
+        &self,
+        method: Method,
+        path: &str,
+        body: Body,
+    ) -> Result<Response<Incoming>, Error> {
         let mut request = http::Request::builder().method(&method).uri(path);
         request = request.header(header::HOST, "isopod");
         let content_type =
@@ -156,7 +168,7 @@ impl<'a> Client<'a> {
         if let Some(caller) = &self.caller {
             request = request.header(CALLER_HEADER, serde_json::to_string(caller)?);
         }
-        let request = request.body(Full::new(body)).map_err(Error::connection)?;
+        let request = request.body(body).map_err(Error::connection)?;
 
         let mut connection = self.connection().await?;
         let response = connection.send_request(request).await.map_err(Error::connection)?;
@@ -178,7 +190,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    async fn connection(&self) -> Result<SendRequest<Full<Bytes>>, Error> {
+    async fn connection(&self) -> Result<SendRequest<Body>, Error> {
         if let Some(mut idle) = self.idle.take()
             && idle.ready().await.is_ok()
         {

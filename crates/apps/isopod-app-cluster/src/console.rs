@@ -62,6 +62,8 @@ pub(crate) fn stderr() -> Writer {
 /// Returns the sender of a command.
 pub(crate) fn requester(command: &str) -> Requester {
     match CONSOLE.try_with(|console| console.requester.clone()) {
+        // The operation knows whether its `up` is a promotion.
+        Ok(Some(requester)) if command == "up" => requester,
         Ok(Some(Requester { id, author })) => {
             Requester { id, author: Author { command: command.to_owned(), ..author } }
         }

@@ -11,7 +11,17 @@ use isopod_compose_files::ProjectLookup;
 pub static PROJECT: &[Flag] = &project_flags(' ', ' ');
 
 /// The same for `up`, `down` and `watch`, which also exist without a `compose` to put them after.
-pub static PROJECT_WITH_SHORT_FORMS: &[Flag] = &project_flags('f', 'p');
+pub static PROJECT_WITH_SHORT_FORMS: &[Flag] = &{
+    let mut flags = [ENVIRONMENT; 10];
+    flags.split_at_mut(9).0.copy_from_slice(&project_flags('f', 'p'));
+    flags
+};
+
+/// `--environment`, for help. [`crate::environments::select`] takes it out before a parser sees it, and
+/// where that has not happened it must not be ignored.
+pub const ENVIRONMENT: Flag =
+    text("environment", 'E', "Environment of .isopod-servers to act on, such as staging")
+        .check(|_| Err("only the commands of applications take an environment".to_owned()));
 
 const fn project_flags(file: char, name: char) -> [Flag; 9] {
     [

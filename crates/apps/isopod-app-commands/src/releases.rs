@@ -80,6 +80,9 @@ fn row(app: &App, index: usize) -> [String; 6] {
     let release = &app.releases[index];
     let previous = app.releases[..index].iter().rfind(|it| it.outcome != Outcome::Failed);
     let mut note = note(release, previous);
+    if release.author.command.starts_with("promote") {
+        note = format!("{}: {note}", release.author.command);
+    }
     if !release.late_failure.is_empty() {
         note += &format!("; {}", release.late_failure);
     }

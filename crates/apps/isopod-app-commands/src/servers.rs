@@ -1,5 +1,6 @@
 //! `.isopod-servers`: the servers of the project in or above the working directory.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -8,7 +9,7 @@ use isopod_compose::FILE_NAMES;
 
 /// The file's name.
 pub const FILE_NAME: &str = ".isopod-servers";
-const SERVERS_MAX: usize = 10;
+pub(crate) const SERVERS_MAX: usize = 10;
 
 /// Returns the nearest directory from here upwards that has the file or a compose file. Compose
 /// searches upwards too, so a command in a subfolder is about that project.
@@ -40,19 +41,24 @@ pub fn find_outside<'a>(
     named.iter().chain(operands.iter().filter(is_project)).find(is_outside)
 }
 
-/// Returns the addresses in the file.
+/// Returns the text of a directory's file, if it has one.
+pub fn read(directory: &Path) -> Result<Option<String>> {
+    let file = directory.join(FILE_NAME);
+    let text = match isopod_base::text::read(&file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
+    };
+    // Anybody can leave a file in a shared directory.
+    ensure!(has_same_owner(&file, directory)?, "another account owns {FILE_NAME}: add --host");
+    Ok(Some(text))
+}
+
+/// Returns the addresses in the file. It fails for one with environments, none of which is a default.
 pub fn parse(text: &str) -> Result<Vec<&str>> {
+    crate::environments::refuse_any(text)?;
     let mut servers = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let address = line.split('#').next().unwrap_or_default().trim();
-        if address.is_empty() {
-            continue;
-        }
-        let fault = || format!("{FILE_NAME}:{number}: expected one ssh://USER@HOST[:PORT]");
-        ensure!(!address.contains(|c: char| c.is_whitespace() || c == ','), fault());
-        let destination = Destination::parse(address.strip_prefix(SCHEME).with_context(fault)?);
-        ensure!(destination.map_err(anyhow::Error::msg).with_context(fault)?.is_machine(), fault());
-        servers.push(address);
+    for (number, line) in lines(text) {
+        servers.push(check_address(line).with_context(|| format!("{FILE_NAME}:{number}"))?);
     }
 
     ensure!(
@@ -60,6 +66,33 @@ pub fn parse(text: &str) -> Result<Vec<&str>> {
         "{FILE_NAME} must name 1 to {SERVERS_MAX} servers"
     );
     Ok(servers)
+}
+
+/// Returns the lines with their numbers, without comments and empty ones.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let contents = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+    (1..).zip(contents).filter(|(_, line)| !line.is_empty())
+}
+
+pub(crate) fn check_address(address: &str) -> Result<&str> {
+    const FAULT: &str = "expected one ssh://USER@HOST[:PORT]";
+    ensure!(!address.contains(|c: char| c.is_whitespace() || c == ','), FAULT);
+    let destination = Destination::parse(address.strip_prefix(SCHEME).context(FAULT)?);
+    ensure!(destination.map_err(anyhow::Error::msg).context(FAULT)?.is_machine(), FAULT);
+    Ok(address)
+}
+
+#[cfg(unix)]
+fn has_same_owner(file: &Path, directory: &Path) -> Result<bool> {
+    use std::os::unix::fs::MetadataExt;
+
+    Ok(file.symlink_metadata()?.uid() == directory.metadata()?.uid())
+}
+
+/// Windows has no directory that all accounts write to by default.
+#[cfg(not(unix))]
+fn has_same_owner(_: &Path, _: &Path) -> Result<bool> {
+    Ok(true)
 }
 
 #[cfg(test)]
@@ -70,7 +103,7 @@ mod tests {
     fn the_file_is_read_as_editors_save_it() {
         let read = |text| match parse(text) {
             Ok(all) => all.join(" "),
-            Err(error) => error.to_string(),
+            Err(error) => format!("{error:#}"),
         };
         assert_eq!(read("# shop\r\n ssh://me@a \r\n\r\nssh://b:2 # spare"), "ssh://me@a ssh://b:2");
         for bad in [

@@ -17,6 +17,8 @@ pub(crate) enum Access<'a> {
     Cancel(&'a str),
     /// The files that were uploaded for an application.
     Upload(&'a str),
+    /// An archive of images for an application. It may have tags, which other applications use.
+    Import(&'a str),
     Change(&'a Request),
 }
 
@@ -37,6 +39,7 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
         Access::Output(name, scope) => (Level::Deployer, Some(name), scope),
         Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
         Access::Upload(name) => (Level::Deployer, Some(name), everywhere),
+        Access::Import(name) => (Level::Admin, Some(name), everywhere),
         Access::Change(request) => {
             (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
         }
@@ -118,6 +121,7 @@ fn concerns_site(terms: &Up) -> bool {
         source: _,
         project: _,
         origin: _,
+        promotion: _,
         services: _,
         scale: _,
         detach: _,

@@ -52,7 +52,10 @@ pub fn check(request: &Request) -> Result<(), Problem> {
     }
 
     match &request.change {
-        Change::Up(terms) => return uploads::check_terms(terms),
+        Change::Up(terms) => {
+            terms.promotion.iter().try_for_each(|from| check_name(&from.application))?;
+            return uploads::check_terms(terms);
+        }
         Change::SetVariables(terms) => {
             // The message must not repeat the name, which may be `NAME=SECRET`.
             if !terms.values.keys().chain(&terms.generate).all(|name| is_variable_name(name)) {

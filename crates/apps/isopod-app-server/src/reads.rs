@@ -65,7 +65,16 @@ fn describe(application: Application) -> App {
     let kept = application.releases.iter().filter(is_kept).map(|it| it.number).collect();
 
     let Application { name, place, current, releases, inventory, .. } = application;
-    App { name, place, current, releases, kept, named_files: inventory.named_files }
+    App {
+        name,
+        place,
+        current,
+        releases,
+        kept,
+        named_files: inventory.named_files,
+        domains: inventory.domains,
+        lacks_backups: false,
+    }
 }
 
 /// Returns what a release on the cluster has printed.

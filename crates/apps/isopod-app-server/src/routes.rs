@@ -3,6 +3,7 @@
 mod answer;
 mod apps;
 mod checkpoints;
+mod images;
 mod operations;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,8 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
         .routes(routes!(checkpoints::checkpoints))
+        .routes(routes!(images::list_images, images::import_images))
+        .routes(routes!(images::export_image))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))

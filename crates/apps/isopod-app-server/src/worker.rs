@@ -177,8 +177,17 @@ impl Worker {
         if let Change::Up(terms) = &request.change {
             return Box::pin(self.up(terms, &search, requester)).await;
         }
+        self.apply(request, &search, requester).await
+    }
 
-        let found = match changes::locate(&search, request).await {
+    /// Makes a change in the application's place.
+    async fn apply(
+        &self,
+        request: &Request,
+        search: &Search<'_>,
+        requester: Requester,
+    ) -> Result<Verdict> {
+        let found = match changes::locate(search, request).await {
             Err(error) if self.is_resumed => {
                 bail!(error.context("the outcome is unknown, since the server was interrupted"))
             }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_commands::environments::{self, Environment};
 use isopod_app_commands::servers::{self, FILE_NAME, project_directory};
 use isopod_base::ssh::REMOTE_NAME;
 use isopod_site::note;
@@ -27,6 +28,9 @@ enum Scope {
 
 /// Adds `--host` to the words after `isopod`, if the working directory names servers for them.
 pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
+    if let Some(environment) = environments::select(words)? {
+        return enter(&environment, words);
+    }
     let Some(scope) = scope(words) else { return Ok(()) };
     let directory = project_directory();
     let file = directory.join(FILE_NAME);
@@ -53,12 +57,24 @@ pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
+/// Adds the flags of an environment, with the first of its servers that can take the command.
+fn enter(environment: &Environment, words: &mut Vec<String>) -> Result<()> {
+    let servers = environment.servers.iter().map(|address| Server::parse(address));
+    let servers = servers.collect::<Result<Vec<_>>>()?;
+    let scope = scope(words).filter(|scope| matches!(scope, Scope::Site(_)));
+    let (server, guard) = choose(&servers, scope.unwrap_or(Scope::Machine))?;
+
+    let end = flags_end(words);
+    words.splice(end..end, guard.map(str::to_owned));
+    environment.enter(words, &server.0.to_string())
+}
+
 /// Returns the scope of a command that follows the file. `compose` never does: it is Docker's, and
 /// developers run `compose down --volumes` on their own copy.
 fn scope(words: &[String]) -> Option<Scope> {
     let scope = match words.iter().find(|word| !matches!(word.as_str(), "-D" | "--debug"))?.as_str()
     {
-        "up" | "env" => Scope::Site(Some("--existing")),
+        "up" | "env" | "promote" => Scope::Site(Some("--existing")),
         "apps" | "checkpoints" | "dashboard" | "explain" | "jobs" | "releases" | "rollback"
         | "site" | "status" => Scope::Site(None),
         "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,

@@ -31,6 +31,7 @@ use isopod_docker_cli::session::{Exit, Session};
 static GLOBAL: &[&[Flag]] = &[OWN_FLAGS, engine::FLAGS, engine::TLS_FLAGS];
 
 static OWN_FLAGS: &[Flag] = &[
+    isopod_app_cli::ENVIRONMENT,
     text("log-level", 'l', "Accepted for compatibility with docker; has no effect"),
     boolean("debug", 'D', "Accepted for compatibility with docker; has no effect"),
     boolean("version", 'v', "Print the version and quit"),

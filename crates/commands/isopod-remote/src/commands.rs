@@ -21,6 +21,7 @@ pub(crate) type Command = isopod_command::Command<Host, Pin<Box<dyn Future<Outpu
 pub(crate) static ALL: &[&Command] = &[
     &isopod_app_init::command(|_, flags| Box::pin(async move { isopod_app_init::run(&flags) })),
     &up::UP,
+    &up::PROMOTE,
     &apps::APPS.with_action(|host, flags| {
         Box::pin(async move { apps::list(&Api::new(host, &flags)?, &flags).await })
     }),

@@ -103,6 +103,9 @@ impl Remote {
         let mut line = Vec::from_iter(self.names[0].split(' ').map(str::to_owned));
         match self.kind {
             Kind::Project | Kind::Container => {
+                if !own.given("project-name") {
+                    isopod_app_commands::environments::refuse_guess()?;
+                }
                 line.push(format!("--project-name={}", select(&own, &[])?.name))
             }
             Kind::Dashboard => {

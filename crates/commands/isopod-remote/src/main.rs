@@ -5,18 +5,19 @@
 
 mod commands;
 mod forward;
-mod project;
 mod server;
 mod up;
 
 use std::io::Write;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use isopod_app_commands::flags::rewrite;
+use isopod_app_commands::flags::{ENVIRONMENT, rewrite};
+use isopod_app_commands::{environments, project};
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
 use isopod_command::{Flag, Group, Parsed, Program, Request, boolean, text, version};
 
 static GLOBAL: &[&[Flag]] = &[&[
+    ENVIRONMENT,
     text("host", 'H', "Server, as ssh://USER@HOST (default: the first in .isopod-servers)"),
     boolean("version", 'v', "Print the version and quit"),
 ]];
@@ -50,9 +51,12 @@ fn main() {
 
 fn run() -> Result<i32> {
     let words = std::env::args_os().skip(1).map(|word| word.into_string());
-    let words: Vec<String> = words
+    let mut words: Vec<String> = words
         .collect::<Result<_, _>>()
         .map_err(|word| anyhow!("argument {word:?} is not UTF-8"))?;
+    if let Some(environment) = environments::select(&mut words)? {
+        environment.enter(&mut words, &environment.servers[0])?;
+    }
 
     let program = program();
     let global = match program.parse_global(&words) {
@@ -89,7 +93,10 @@ fn program() -> Program {
         commands: own.chain(forward::ALL.iter().map(forward::Remote::spec)).collect(),
         groups: GROUPS,
         sections: &[
-            ("Deploy", &["init", "up", "releases", "rollback", "checkpoints", "down", "deploy"]),
+            (
+                "Deploy",
+                &["init", "up", "promote", "releases", "rollback", "checkpoints", "down", "deploy"],
+            ),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
             ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
         ],

@@ -1,10 +1,9 @@
 //! Finds a command's server, and reaches its API through one login of the user's own `ssh`.
 
-use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::io::Write;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use isopod_app_api::{
     App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary,
     Verdict,
@@ -26,7 +25,7 @@ pub(crate) struct Server(pub(crate) String);
 
 /// A server's API.
 pub(crate) struct Api {
-    server: Server,
+    pub(crate) server: Server,
     pub(crate) client: Client<'static>,
     scope: Scope,
 }
@@ -41,15 +40,9 @@ impl Server {
 
     fn of_project(flags: &Parsed) -> Result<Self> {
         let directory = servers::project_directory();
-        let file = directory.join(FILE_NAME);
-        let text = match isopod_base::text::read(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                bail!("name a server with --host ssh://USER@HOST, or in the project's {FILE_NAME}")
-            }
-            read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
+        let Some(text) = servers::read(&directory)? else {
+            bail!("name a server with --host ssh://USER@HOST, or in the project's {FILE_NAME}")
         };
-        // Anybody can leave a file in a shared directory.
-        ensure!(has_same_owner(&file, &directory)?, "another account owns {FILE_NAME}: add --host");
 
         let mut named = flags.list("file").to_vec();
         named.extend(flags.get("project-directory").map(str::to_owned));
@@ -161,17 +154,4 @@ impl Backend for Api {
         let request = Request { scope: self.scope.clone(), ..request };
         self.explain(self.client.change(&request, on_event).await)
     }
-}
-
-#[cfg(unix)]
-fn has_same_owner(file: &Path, directory: &Path) -> Result<bool> {
-    use std::os::unix::fs::MetadataExt;
-
-    Ok(file.symlink_metadata()?.uid() == directory.metadata()?.uid())
-}
-
-/// Windows has no directory that all accounts write to by default.
-#[cfg(not(unix))]
-fn has_same_owner(_: &Path, _: &Path) -> Result<bool> {
-    Ok(true)
 }

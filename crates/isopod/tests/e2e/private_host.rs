@@ -197,6 +197,26 @@ fn a_project_names_its_servers_and_its_pushes_follow_their_settings() {
     run("team");
 }
 
+#[test]
+fn the_full_program_promotes_between_environments() {
+    run_with("environments", &[("CLIENT", "isopod")]);
+}
+
+#[test]
+fn the_small_client_promotes_between_environments() {
+    run_with("environments", &[("CLIENT", &isopod_testkit::small_client().to_string_lossy())]);
+}
+
+#[test]
+fn a_build_leaves_memory_and_disk_to_the_services() {
+    run("build-limits");
+}
+
+#[test]
+fn a_repository_with_only_its_source_becomes_a_site() {
+    run_with("first-up", &[("CLIENT", &isopod_testkit::small_client().to_string_lossy())]);
+}
+
 fn run_small_client(runtime: &str) {
     let client = isopod_testkit::small_client();
     run_with("small-client", &[("CLIENT", &client.to_string_lossy()), ("RUNTIME", runtime)]);

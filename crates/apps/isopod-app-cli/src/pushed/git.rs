@@ -127,7 +127,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
 
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
-    let deployment = add_commit(&source, commit, words, preview)?;
+    let deployment = add_commit(&source, commit, words, preview, &settings)?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
 
     let outcome = deploy(&session, &source, &deployment).await.map_err(|error| {
@@ -160,8 +160,11 @@ fn add_commit(
     commit: &str,
     words: Vec<String>,
     preview: Option<String>,
+    settings: &Settings,
 ) -> Result<Deployment> {
-    let version = source.add(export(commit)?)?;
+    let version = export(commit)?;
+    super::generated::complete(&version.directory(), &words, settings.domain.as_deref())?;
+    let version = source.add(version)?;
     let commit = Some(read_commit(Path::new("."), commit)?);
     Ok(Deployment { version, words, preview, commit })
 }

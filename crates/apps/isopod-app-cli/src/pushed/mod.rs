@@ -6,6 +6,7 @@
 mod commit;
 mod confinement;
 mod data;
+mod generated;
 mod git;
 mod keys;
 mod preview;
@@ -35,7 +36,7 @@ pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
 
 use super::console::warn;
 use super::foreground::Interrupts;
-use super::{application, cluster, up};
+use super::{application, cluster, passwords, up};
 
 /// The flags of `up` that describe the project, and so hold for a later release of its version too.
 const LASTING_FLAGS: [&str; 9] = [
@@ -83,6 +84,7 @@ async fn deploy_archive(session: &Rc<Session>, flags: &Parsed, words: Vec<String
         commit::archive_commit(std::io::stdin().lock().fill_buf().context("read the archive")?);
     let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
     let name = flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
+    generated::complete(&version.directory(), &words, None)?;
     share(session, &name).await;
     let source = Sources::own()?.open(&name)?;
     let version = source.add(version)?;
@@ -291,13 +293,15 @@ async fn enter(
     // Without this check, the search for a compose file would go on above the tree.
     ensure!(
         has_compose_file(tree, deployment) || tree.join("Dockerfile").is_file(),
-        "there is no compose file or Dockerfile at the top of the project: name the file with \
-         `-f PATH`, after `isopod up`, or after `isopod deploy init` for Git's pushes"
+        "there is no compose file or Dockerfile at the top of the project, and no language that \
+         `isopod init` knows: name the file with `-f PATH`, after `isopod up`, or after `isopod deploy \
+         init` for Git's pushes"
     );
 
     if deployment.preview.is_some() || is_limited() {
         // The checks must see the values that the release will get.
-        up::generate_passwords(session, &flags, Some(tree)).await?;
+        let files = ProjectFiles::read(&lookup(&flags, &flags.operands), Some(tree));
+        passwords::generate(session, &flags, &files, None).await?;
         Box::pin(cluster::refresh_variables(session, &flags, &source.name)).await?;
         confine(session, deployment, tree, words, flags).await
     } else {

@@ -15,6 +15,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub(super) static FLAGS: &[Flag] = &[
     text("branch", 'b', "Branch that production runs (default: main or master)"),
     boolean("cluster", ' ', "Deploy to this machine's cluster from the first push on"),
+    text("domain", ' ', "Domain of a repository that has no compose file or Dockerfile"),
     list("file", 'f', "Compose file, relative to the repository's top (repeatable)"),
     typed(
         "preview-days",
@@ -30,6 +31,7 @@ pub(super) static FLAGS: &[Flag] = &[
 pub(super) struct Settings {
     pub(super) branch: Option<String>,
     pub(super) is_on_cluster: bool,
+    pub(super) domain: Option<String>,
     pub(super) files: Vec<String>,
     pub(super) profiles: Vec<String>,
     pub(super) preview_lifetime: Option<Duration>,
@@ -51,6 +53,7 @@ impl Settings {
         Ok(Self {
             branch: Some(get("branch")?).filter(|branch| !branch.is_empty()),
             is_on_cluster: get("cluster")? == "true",
+            domain: Some(get("domain")?).filter(|domain| !domain.is_empty()),
             files: lines("file")?,
             profiles: lines("profile")?,
             preview_lifetime: (days > 0).then(|| DAY * days.into()),
@@ -71,6 +74,9 @@ pub(super) fn store(repository: &Path, flags: &Parsed) -> Result<()> {
     if let Some(branch) = flags.get("branch") {
         git(repository, &["check-ref-format", "--branch", branch])?;
     }
+    if let Some(domain) = flags.get("domain").filter(|domain| !domain.is_empty()) {
+        isopod_app_init::check_domain(domain)?;
+    }
     for file in flags.list("file") {
         let stays_inside =
             |part: Component<'_>| matches!(part, Component::Normal(_) | Component::CurDir);
@@ -82,7 +88,7 @@ pub(super) fn store(repository: &Path, flags: &Parsed) -> Result<()> {
 
     for name in FLAGS.iter().map(|flag| flag.long).filter(|name| flags.given(name)) {
         let value = match name {
-            "branch" => flags.text(name),
+            "branch" | "domain" => flags.text(name),
             "cluster" => flags.on(name).to_string(),
             "file" | "profile" => flags.list(name).join("\n"),
             _ => flags.int(name).unwrap_or_default().to_string(),

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_checkout::promoted_image;
 use isopod_app_service::can_keep_image;
 use isopod_client::api::apps::BuildStamp;
 use isopod_client::api::optional;
@@ -50,7 +51,15 @@ pub(super) async fn prepare(
     let is_built = |service: &&Service| service.at("build").is_some() && request.builds;
     let built = Vec::from_iter(project.services.values().filter(is_built));
     let registry = request.registry.as_deref().map(|prefix| prefix.trim_end_matches('/'));
-    if !is_node && registry.is_none() {
+    if let Some(promotion) = request.provenance.upload().and_then(|it| it.promotion.as_ref()) {
+        // The cluster pins a registry's images by their digests, and every node pulls those itself.
+        for service in project.services.values().filter(|it| it.at("build").is_some()) {
+            if let Some(id) = promoted_image(promotion, project, service)? {
+                let name = pin(engine, &project.image_of(service), id, registry).await?;
+                target.images.insert(service.name.clone(), name);
+            }
+        }
+    } else if !is_node && registry.is_none() {
         let nodes = &server::nodes(&connection.client).await?;
         built
             .iter()

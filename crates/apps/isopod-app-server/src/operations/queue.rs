@@ -108,7 +108,7 @@ impl Queue {
                     .name
                     .as_ref()
                     .map_or(claimed.to_owned(), |known| format!("{known} as {claimed}")),
-                command: request.change.command().to_owned(),
+                command: request.change.describe(),
                 time: Timestamp::now().rfc3339(),
             },
             caller,

@@ -53,9 +53,11 @@ pub(super) async fn show(
 ) -> Answer<Response> {
     check_name(&name)?;
     authorize(&caller, Access::Read(&name, &scope))?;
+    let lacks_backups = isopod_release::backup_warning(&queue.machine.data_root).is_some();
     read(&queue, scope, async move |search| {
         let found = search.find(&name, &[], EFFECT).await?;
         let app = reads::app(search.engine, found.as_ref(), &name).await?;
+        let app = app.map(|app| App { lacks_backups, ..app });
         Ok(app.ok_or_else(|| {
             Problem::new(Code::NotFound, format!("there is no application {name}"))
         })?)

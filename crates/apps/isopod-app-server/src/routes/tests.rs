@@ -84,6 +84,8 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/apps", 0),
         ("GET /v1/apps/{name}", 1),
         ("GET /v1/apps/{name}/checkpoints", 1),
+        ("GET /v1/apps/{name}/images", 1),
+        ("GET /v1/apps/{name}/images/{id}", 2),
         ("GET /v1/apps/{name}/jobs", 1),
         ("GET /v1/apps/{name}/previews/variables", 1),
         ("GET /v1/apps/{name}/releases/{number}/output", 2),
@@ -93,6 +95,7 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/operations/{id}/events", 2),
         ("GET /v1/trash", 0),
         ("POST /v1/apps/{name}/blobs", 2),
+        ("POST /v1/apps/{name}/images", 3),
         ("POST /v1/operations/{id}/cancel", 2),
         ("PUT /v1/operations/{id}", 2),
     ];

@@ -31,10 +31,14 @@ pub type Deployer = for<'a> fn(Deployment<'a>) -> LocalBoxFuture<'a, Result<()>>
 pub trait Releaser {
     /// Makes the change, with the consents of the operation.
     fn release(&self, request: Request) -> LocalBoxFuture<'_, Result<()>>;
+
+    /// Stores variables for the release, on the engine or the cluster.
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Result<Verdict>>;
 }
 
 struct OnEngine<'a> {
     worker: &'a Worker,
+    search: &'a Search<'a>,
     requester: Requester,
     is_used: Cell<bool>,
 }
@@ -70,7 +74,7 @@ impl Worker {
         let uploads = Uploads::of(&data_root.canonicalize()?, &request.application);
         let layout = uploads.lay_out(terms)?;
 
-        let releaser = OnEngine { worker: self, requester, is_used: Cell::new(false) };
+        let releaser = OnEngine { worker: self, search, requester, is_used: Cell::new(false) };
         let deployment = Deployment {
             request,
             caller: &header.caller,
@@ -153,6 +157,12 @@ impl Releaser for OnEngine<'_> {
         Box::pin(
             async move { self.worker.on_engine(&request, self.requester.clone()).await.map(drop) },
         )
+    }
+
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Result<Verdict>> {
+        // The operation's ID stands for its release.
+        let requester = Requester { id: isopod_base::id::full(), ..self.requester.clone() };
+        Box::pin(async move { self.worker.apply(&request, self.search, requester).await })
     }
 }
 

@@ -28,6 +28,7 @@ pub struct ProjectFiles {
     /// The result of loading without stored variables.
     plain: Result<(FoundProject, Location)>,
     name: Option<String>,
+    passwords: Vec<String>,
 }
 
 /// A project with its stored variables.
@@ -50,16 +51,23 @@ impl ProjectFiles {
 
         // The project may need a stored variable to load at all. If it has another fault, `load`
         // reports that.
-        let name = match &plain {
-            Ok((found, _)) => Some(found.project.name.clone()),
-            Err(_) => {
-                let unresolved = ProjectLookup { no_interpolate: true, ..lookup.clone() };
-                let found = find_in(&unresolved, disk.clone(), &mut cache);
-                found.ok().map(|(found, _)| found.project.name).or_else(|| lookup.name.clone())
-            }
-        };
+        let unresolved = plain.is_err().then(|| {
+            let lookup = ProjectLookup { no_interpolate: true, ..lookup.clone() };
+            find_in(&lookup, disk.clone(), &mut cache).ok()
+        });
+        let unresolved = unresolved.flatten();
+        let project = plain.as_ref().ok().or(unresolved.as_ref()).map(|(found, _)| &found.project);
+
+        let passwords = project.map(unset_passwords).unwrap_or_default();
+        let name = project.map(|it| it.name.clone()).or_else(|| lookup.name.clone());
         let name = name.filter(|name| normalize_name(name) == *name);
-        Self { lookup: lookup.clone(), disk, cache, plain, name }
+        Self { lookup: lookup.clone(), disk, cache, plain, name, passwords }
+    }
+
+    /// Returns the names in `x-isopod.generate` to which neither the shell nor `.env` gives a value.
+    #[must_use]
+    pub fn passwords(&self) -> &[String] {
+        &self.passwords
     }
 
     /// Returns the project's name, if the files or the command line give a valid one.
@@ -84,7 +92,7 @@ impl ProjectFiles {
 
     /// Loads the project with these variables.
     pub fn load(self, stored: StoredVariables) -> Result<LoadedProject> {
-        let Self { lookup, mut disk, mut cache, plain, name } = self;
+        let Self { lookup, mut disk, mut cache, plain, name, passwords: _ } = self;
         let shell = disk.variables.clone();
 
         let (mut found, location) = if stored.is_empty() {
@@ -117,6 +125,13 @@ impl ProjectFiles {
 /// Returns an application's variables. A preview has those for previews, and none of production's.
 pub async fn stored_variables(client: &Client, name: &str) -> Result<StoredVariables> {
     Ok(client.apps().effective_variables(name).await?)
+}
+
+fn unset_passwords(project: &Project) -> Vec<String> {
+    // Loading reports an invalid list.
+    let mut names = project.generated_variables().unwrap_or_default();
+    names.retain(|name| !project.environment.contains_key(name));
+    names
 }
 
 fn unused_variables(source: &Source) -> impl Iterator<Item = &String> {

@@ -149,6 +149,17 @@ fails 'this is a limited key' isopod --host ssh://ci@server.test ps
 
 if [ "$RUNTIME" = cluster ]; then
     fails 'only an admin may use --dry-run' limited up --dry-run
+
+    # environments.sh has the promotions on an engine.
+    printf '[staging]\nssh://server.test\n[production]\nssh://server.test\n' >.isopod-servers
+    sed -i s/three/four/ web/start
+    commit staging
+    echo test-key | client env set -E staging KEY
+    client up -E staging --cluster
+    MARK=unused client promote --from staging --to production
+    is 'four production second-key' client exec -E production -T web cat /tmp/page </dev/null
+    says 'promote shop-staging release 1' client releases -E production
+
     # The pods' cgroups would stay.
     isopod uninstall --purge --yes
     test ! -e /var/lib/isopod

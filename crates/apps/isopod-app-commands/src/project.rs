@@ -1,20 +1,23 @@
 //! The application that a command is about. Only `up` needs more of a project than its name.
 
 use anyhow::{Result, ensure};
-use isopod_app_commands::flags::lookup;
 use isopod_command::Parsed;
 use isopod_compose_files::{Error, ProjectLookup, find_project};
 
+use crate::flags::lookup;
+
 /// An application, and a choice among its services.
-pub(crate) struct Selection {
-    pub(crate) name: String,
-    pub(crate) services: Vec<String>,
+pub struct Selection {
+    /// The application's name.
+    pub name: String,
+    /// The operands that name services.
+    pub services: Vec<String>,
     /// The project's directory and all of its services, if it has files here.
-    pub(crate) project: Option<isopod_compose::Project>,
+    pub project: Option<isopod_compose::Project>,
 }
 
 /// Reads the flags, and the operands that name a directory or services. The server checks those.
-pub(crate) fn select(flags: &Parsed, operands: &[String]) -> Result<Selection> {
+pub fn select(flags: &Parsed, operands: &[String]) -> Result<Selection> {
     let is_elsewhere =
         |word: &String| word == "-" || word.contains("://") || word.starts_with("git@");
     ensure!(

@@ -1,0 +1,82 @@
+//! Decides which services take their images from a promotion.
+
+use anyhow::{Result, ensure};
+use isopod_app_api::Promotion;
+use isopod_compose::{Project, Service};
+
+/// Returns the ID of the image that a service takes.
+///
+/// A service that the project does not build takes one only under the same name. Staging may run a mail
+/// catcher in place of the mail server, or the next major version of a database.
+///
+/// # Errors
+/// The project builds the service's image, and the promotion lacks it.
+pub fn promoted_image<'a>(
+    promotion: &'a Promotion,
+    project: &Project,
+    service: &Service,
+) -> Result<Option<&'a str>> {
+    let name = project.image_of(service);
+    let own = promotion.images.get(&service.name);
+    let builds_it =
+        |other: &&Service| other.at("build").is_some() && project.image_of(other) == name;
+    let builders = Vec::from_iter(project.services.values().filter(builds_it));
+    if builders.is_empty() {
+        // A cluster adds the digest to a name.
+        let is_same = |other: &str| other == name || other.split('@').next() == Some(&name);
+        return Ok(own.filter(|image| is_same(&image.name)).map(|image| image.id.as_str()));
+    }
+
+    let shared = || builders.iter().find_map(|builder| promotion.images.get(&builder.name));
+    let image = own.filter(|_| service.at("build").is_some()).or_else(shared);
+    ensure!(
+        image.is_some(),
+        "{} has no image for {}, and a promotion builds nothing: deploy that service there first",
+        promotion.application,
+        service.name
+    );
+    Ok(image.map(|image| image.id.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_app_api::Image;
+    use isopod_compose_files::{ProjectLookup, find_project};
+
+    use super::*;
+
+    #[test]
+    fn a_built_image_is_taken_and_any_other_only_under_its_own_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("compose.yaml");
+        let text = "name: shop\nservices:\n  web: {build: .}\n  worker: {image: shop-web}\n  new: {build: .}\n  \
+                    cache: {image: 'redis:7'}\n  db: {image: 'postgres:15'}\n  mail: {image: postfix}\n";
+        std::fs::write(&file, text).unwrap();
+        let lookup =
+            ProjectLookup { files: vec![file.display().to_string()], ..Default::default() };
+        let project = find_project(&lookup).unwrap().project;
+
+        let images =
+            [("web", "shop-staging-web"), ("cache", "redis:7@sha256:1"), ("db", "postgres:17")];
+        let images = images.map(|(service, name)| {
+            (
+                service.to_owned(),
+                Image { name: name.into(), id: service.into(), layers: Vec::new() },
+            )
+        });
+        let promotion =
+            Promotion { application: "shop-staging".into(), release: 1, images: images.into() };
+        let taken = |name: &str| promoted_image(&promotion, &project, &project.services[name]).ok();
+
+        for (service, expected) in [
+            ("web", Some("web")),
+            ("worker", Some("web")),
+            ("cache", Some("cache")),
+            ("db", None),
+            ("mail", None),
+        ] {
+            assert_eq!(taken(service), Some(expected), "{service}");
+        }
+        assert_eq!(taken("new"), None);
+    }
+}
