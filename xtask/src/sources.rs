@@ -119,7 +119,12 @@ impl RustFile {
         let is_product =
             self.path.starts_with("crates") && !self.path.starts_with("crates/testkit");
         let lines = self.source_lines().filter(|_| is_product)?;
-        lines.iter().position(|line| uses_libc_resolver(line)).map(|index| index + 1)
+        // The small client's short functions for macOS and Windows have no glibc.
+        let is_for_others = |index: usize| {
+            lines[index.saturating_sub(2)..index].contains(&r#"#[cfg(not(target_os = "linux"))]"#)
+        };
+        let mut found = (0..lines.len()).filter(|index| uses_libc_resolver(lines[*index]));
+        found.find(|index| !is_for_others(*index)).map(|index| index + 1)
     }
 
     /// Returns the lines before the unit tests, unless the whole file is one of tests.

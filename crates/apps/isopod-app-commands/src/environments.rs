@@ -189,8 +189,10 @@ impl<'a> Line<'a> {
         let before_run =
             self.position(1).filter(|_| self.word(0) == "compose" && self.word(1) == "run");
         let flags = self.flags();
+        // The switches of `up` and `down` may stand before it in one word.
+        let spellings = ["-p", "-dp", "-vp", "-Vp", "-wp", "-yp"];
         let short =
-            values_in(&flags[..before_run.unwrap_or(flags.len()).min(flags.len())], &["-p"]);
+            values_in(&flags[..before_run.unwrap_or(flags.len()).min(flags.len())], &spellings);
         self.values(&["--project-name"]).into_iter().chain(short).next_back()
     }
 

@@ -1,3 +1,5 @@
+//! Command lines with an environment, and files that name some.
+
 use std::path::Path;
 
 use super::*;
@@ -45,6 +47,7 @@ fn the_flag_becomes_those_of_each_command() {
             "releases --env-file=s.env -Hssh://ci@a -p shop-staging--fix",
         ),
         ("down -E staging -p shop", "staging is the application shop-staging, and not shop"),
+        ("down -E staging -vp shop", "staging is the application shop-staging, and not shop"),
         ("down -E", "-E needs the name of an environment"),
         ("down --environment=", "--environment= needs the name of an environment"),
     ] {

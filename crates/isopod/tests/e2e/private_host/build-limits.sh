@@ -5,8 +5,8 @@ mount -t tmpfs -o size=400m,mode=755 none /var/lib
 sed 's/^MemAvailable:.*/MemAvailable: 163840 kB/' /proc/meminfo >/run/meminfo
 mount --bind /run/meminfo /proc/meminfo
 build() { printf 'FROM demo\nRUN %s\n' "$1" | isopod build --no-cache --progress plain "${@:2}" - 2>&1; }
-# refused TEXT STEP: succeeds if the build fails, and says TEXT.
-refused() { ! build "$2" >said && grep -F -- "$1" said || { cat said >&2 && return 1; }; }
+# refused TEXT STEP [FLAG...]: succeeds if the build fails, and says TEXT.
+refused() { ! build "${@:2}" >said && grep -F -- "$1" said || { cat said >&2 && return 1; }; }
 limits='echo adj=$(cat /proc/self/oom_score_adj) weight=$(cat /sys/fs/cgroup/cpu.weight /sys/fs/cgroup/cpu/cpu.shares 2>/dev/null)'
 
 isopod import rootfs.tar demo
@@ -23,7 +23,6 @@ build 'dd if=/dev/zero of=/dev/null bs=200M count=1' --memory 300m
 refused 'non-zero code: 2' 'exit 2'
 
 # A file in a tmpfs counts as memory, so this step needs a higher limit to reach the disk's.
-build() { printf 'FROM demo\nRUN %s\n' "$1" | isopod build --memory 500m - 2>&1; }
-refused 'it would fill the disk: it must leave 41.9' 'while head -c 4000000 /dev/zero >>/large; do sleep 0.01; done'
+refused 'it would fill the disk: it must leave 41.9' 'while head -c 4000000 /dev/zero >>/large; do sleep 0.01; done' --memory 500m
 [ "$(df --output=avail -m /var/lib | tail -1)" -gt 300 ]
 is 'running 0' isopod inspect --format '{{.State.Status}} {{.RestartCount}}' shop

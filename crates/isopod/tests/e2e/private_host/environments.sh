@@ -102,3 +102,8 @@ is started inside overseas db 'cat /data/rows'
 git checkout -q HEAD~2
 fails 'lacks the commit' client promote --from production --to overseas
 is three inside overseas web 'cat /version'
+
+says 'the whole server ssh://far' client apps -E overseas
+says shop-staging-web-1 client ps -E staging
+client down -E staging --volumes --accept stop
+is one inside production web 'cat /version'
