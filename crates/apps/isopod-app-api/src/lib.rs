@@ -20,6 +20,7 @@ mod checkpoint;
 mod event;
 mod health;
 mod problem;
+mod promotion;
 mod reads;
 pub mod upload;
 
@@ -34,6 +35,7 @@ pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use health::{AppHealth, HealthFault, HealthState};
 pub use problem::{Code, Problem};
+pub use promotion::{Image, ImageList, Promotion};
 pub use reads::{
     App, AppList, AppSource, AppSummary, ComposeFile, Info, Limits, Output, TrashEntry, TrashList,
     VariableSummary,

@@ -19,6 +19,8 @@ pub(crate) enum Access<'a> {
     Upload(&'a str),
     /// The site's own settings, such as its tokens.
     Settings,
+    /// An archive of images for an application. It may have tags, which other applications use.
+    Import(&'a str),
     Change(&'a Request),
 }
 
@@ -40,6 +42,7 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
         Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
         Access::Upload(name) => (Level::Deployer, Some(name), everywhere),
         Access::Settings => (Level::Admin, None, everywhere),
+        Access::Import(name) => (Level::Admin, Some(name), everywhere),
         Access::Change(request) => {
             (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
         }
@@ -123,6 +126,7 @@ fn concerns_site(terms: &Up) -> bool {
         source: _,
         project: _,
         origin: _,
+        promotion: _,
         services: _,
         scale: _,
         detach: _,

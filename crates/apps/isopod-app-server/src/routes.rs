@@ -4,6 +4,7 @@ mod access;
 mod answer;
 mod apps;
 mod checkpoints;
+mod images;
 mod operations;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,8 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::health))
         .routes(routes!(operations::operations))
         .routes(routes!(checkpoints::checkpoints))
+        .routes(routes!(images::list_images, images::import_images))
+        .routes(routes!(images::export_image))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))

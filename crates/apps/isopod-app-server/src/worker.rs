@@ -186,23 +186,32 @@ impl Worker {
             ensure!(!machine.is_private, "only isopod's engine takes uploaded files");
             return Box::pin(self.up(terms, &search, requester)).await;
         }
-
-        // A backup may have the application in another place than the one where it runs now.
-        if let Change::Restore(terms) = &request.change {
-            return self.restore(terms, requester).await.map(|()| Verdict::default());
+        match &request.change {
+            // A backup may have the application in another place than the one where it runs now.
+            Change::Restore(terms) => self.restore(terms, requester).await.map(|()| Verdict::default()),
+            Change::Backup => {
+                let found = changes::locate(&search, request).await?;
+                let place = found.map_or(Place::Engine, |found| found.deployed.place());
+                self.back_up(&place).await?;
+                Ok(Verdict { place: Some(place), ..Verdict::default() })
+            }
+            _ => self.apply(request, &search, requester).await,
         }
+    }
 
-        let found = match changes::locate(&search, request).await {
+    /// Makes a change in the application's place.
+    async fn apply(
+        &self,
+        request: &Request,
+        search: &Search<'_>,
+        requester: Requester,
+    ) -> Result<Verdict> {
+        let found = match changes::locate(search, request).await {
             Err(error) if self.is_resumed => {
                 bail!(error.context("the outcome is unknown, since the server was interrupted"))
             }
             found => found?,
         };
-        if matches!(request.change, Change::Backup) {
-            let place = found.map_or(Place::Engine, |found| found.deployed.place());
-            self.back_up(&place).await?;
-            return Ok(Verdict { place: Some(place), ..Verdict::default() });
-        }
         if let Some(found) = found {
             return Ok(changes::on_cluster(&found, request, &self.header.caller).await);
         }
