@@ -188,7 +188,9 @@ impl Worker {
         }
         match &request.change {
             // A backup may have the application in another place than the one where it runs now.
-            Change::Restore(terms) => self.restore(terms, requester).await.map(|()| Verdict::default()),
+            Change::Restore(terms) => {
+                self.restore(terms, requester).await.map(|()| Verdict::default())
+            }
             Change::Backup => {
                 let found = changes::locate(&search, request).await?;
                 let place = found.map_or(Place::Engine, |found| found.deployed.place());

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app_api::{
     App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary,
     Verdict,
