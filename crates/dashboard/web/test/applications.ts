@@ -145,7 +145,9 @@ async function exercise(place: Place, ...steps: ((place: Place) => Promise<void>
     await releaseGallery(place, "shop/db:16");
     for (const step of steps) await step(place);
   } finally {
-    await onGallery(place, "down", "--volumes", "--remove-orphans");
+    // After a push it is a server's application.
+    const consents = ["--accept=stop", "--accept=delete:gallery_photos"];
+    await onGallery(place, "down", "--volumes", "--remove-orphans", ...consents);
     await rm("/run/share", { recursive: true, force: true });
   }
 }

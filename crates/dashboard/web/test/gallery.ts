@@ -29,7 +29,8 @@ export async function releaseGallery(place: Place, image: string, ...flags: stri
 
 /** Deploys it as a push does, so that the server has its files. */
 export async function pushGallery(): Promise<void> {
-  const script = "tar -C test/fixture/gallery -c . | isopod up --project-name=gallery --accept=input -";
+  const script =
+    "tar -C test/fixture/gallery -c . | isopod up --project-name=gallery --accept=input -";
   await promisify(execFile)("sh", ["-ec", script]);
 }
 
