@@ -216,7 +216,7 @@ pub struct Down {
     pub remove_orphans: bool,
     /// On the engine: the images that are removed.
     pub images: Option<Images>,
-    /// Whether the data is deleted at once, and does not go to the trash. On a cluster it always is.
+    /// Whether the data is deleted at once, and does not go to the trash.
     pub now: bool,
     /// On the engine: the seconds that a container gets to stop.
     pub stop_timeout_s: Option<i64>,

@@ -1,10 +1,13 @@
 //! The client's side of an application that the engine owns: its submission, lock and record.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, bail};
 use isopod_app_server::waiting_text;
+use isopod_app_service::consent;
 use isopod_client::Endpoint;
 use isopod_client::api::apps::{
-    self, Application, Commit, Inventory, Lock, Lookup, Operation, Options, Place, Submission,
+    self, Application, Commit, Inventory, Lock, Lookup, Loss, Operation, Options, Place, Submission,
 };
 use isopod_compose::Node;
 use isopod_compose_executor::{Model, containers, data, routes};
@@ -111,6 +114,17 @@ fn has_same_images(one: &apps::Release, other: &apps::Release) -> bool {
     let mut services = one.services.iter();
     services
         .all(|(name, own)| other.services.get(name).is_none_or(|it| it.image_id == own.image_id))
+}
+
+/// Fails unless `--accept` covers the losses of a change that this process makes on the engine.
+pub(super) async fn review(
+    session: &Session,
+    flags: &Parsed,
+    name: &str,
+    losses: impl FnOnce(&Application) -> BTreeSet<Loss>,
+) -> Result<()> {
+    let Some(record) = current_record(session, name).await? else { return Ok(()) };
+    Ok(consent(losses(&record), &flags.list("accept").iter().cloned().collect())?)
 }
 
 /// Waits for the application's lock, if the engine has one, for a command that changes containers.

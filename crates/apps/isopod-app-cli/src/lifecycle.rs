@@ -1,6 +1,7 @@
 //! Commands that change the state of existing containers: `start`, `stop`, `restart`, `rm`,
 //! `down` and `wait`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
 
@@ -18,11 +19,13 @@ use isopod_docker_cli::prompt::confirm;
 use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 use isopod_docker_types::ContainerCreateRequest;
+use isopod_release::is_anonymous;
+use isopod_transaction::review::{self, Removal};
 
 use super::console::Console;
 use super::git::Checkout;
 use super::project::{Existing, is_selected, removes_orphans};
-use super::{cluster, site};
+use super::{application, cluster, site};
 
 pub(super) static START: Command = lifecycle::START
     .with_action(|session, flags| Box::pin(change_state(session, flags, lifecycle::start)));
@@ -48,7 +51,7 @@ pub(super) static REMOVE: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Remove the stopped containers of services",
     examples: &[("compose rm -s web", "Stop and remove one service's containers")],
-    flags: &[REMOVE_FLAGS, PROJECT, DRY_RUN, CLUSTER],
+    flags: &[REMOVE_FLAGS, ACCEPT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(remove(session, flags)),
     ..Command::DEFAULT
@@ -112,13 +115,25 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
     let stops: Vec<usize> = (0..plan.steps.len()).collect();
     let mut names = Vec::new();
+    let mut anonymous = BTreeSet::new();
     for container in containers(&session.client, &project.name).await? {
         let stopped = matches!(container.state.as_str(), "created" | "exited" | "dead");
         if is_selected(&project, &services, &container) && (stopped || flags.on("stop")) {
             plan.steps
                 .push((Step::Remove { name: container.name().to_owned(), why: "" }, stops.clone()));
             names.push(container.name().to_owned());
+            let volumes = container.mounts.iter().filter(|it| it.rw && is_anonymous(&it.name));
+            anonymous.extend(volumes.map(|mount| mount.name.clone()));
         }
+    }
+
+    if !anonymous.is_empty() && !flags.on("dry-run") {
+        let removal = match flags.on("volumes") {
+            true => Removal { deleted: anonymous, ..Removal::default() },
+            false => Removal { detached: anonymous, ..Removal::default() },
+        };
+        application::review(&session, &flags, &project.name, |it| review::removal(it, &removal))
+            .await?;
     }
 
     // Compose asks everywhere. Scripts written for isopod have no --force, and must not wait.

@@ -30,13 +30,13 @@ pub(super) static TRASH_LIST: Command = trash::LIST.with_action(|session, flags|
 
 pub(super) static TRASH_RESTORE: Command = trash::RESTORE.with_action(|session, flags| {
     Box::pin(async move {
-        trash::change(Router::to_engine(&session, &flags)?, &flags, Change::Undelete).await
+        trash::change(Router::to_server(&session, &flags)?, &flags, Change::Undelete).await
     })
 });
 
 pub(super) static TRASH_ERASE: Command = trash::ERASE.with_action(|session, flags| {
     Box::pin(async move {
-        trash::change(Router::to_engine(&session, &flags)?, &flags, Change::Erase).await
+        trash::change(Router::to_server(&session, &flags)?, &flags, Change::Erase).await
     })
 });
 

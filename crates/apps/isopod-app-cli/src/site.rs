@@ -66,6 +66,11 @@ impl<'a> Router<'a> {
         Ok(Self { scope: engine_only(), is_placed_by_server: true, ..Self::new(session, flags)? })
     }
 
+    /// Returns the way to the server, which finds an application's place whatever cluster this client has.
+    pub(super) fn to_server(session: &'a Session, flags: &'a Parsed) -> Result<Self> {
+        Ok(Self { is_placed_by_server: true, ..Self::new(session, flags)? })
+    }
+
     async fn route(&self, name: &str, change: Option<&Request>) -> Result<Route> {
         if self.is_placed_by_server && has_records(self.session).await? {
             return Ok(Route::Server(self.scope.clone()));

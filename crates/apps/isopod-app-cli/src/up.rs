@@ -28,6 +28,7 @@ use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, text}
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
+use isopod_transaction::review;
 
 use super::build::{ClusterBuilder, Images, image_options};
 use super::console::{Console, warn};
@@ -458,6 +459,9 @@ async fn run_on_engine(
     }
     if flags.on("dry-run") {
         return dry_run(&executor, project, &options, &flags, mode).await;
+    }
+    if is_attached {
+        application::review(&session, &flags, &project.name, review::attachment).await?;
     }
     if let Some(checkout) = checkout {
         git::check_no_data_is_left_behind(&session, project, checkout).await?;

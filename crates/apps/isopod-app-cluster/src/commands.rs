@@ -48,6 +48,7 @@ const UP_FLAGS: &[Flag] = &[
 const DOWN_FLAGS: &[Flag] = &[
     list("accept", ' ', "Consent to a loss that the server has named, as CLASS:NAME (repeatable)"),
     boolean("dry-run", ' ', "Print what would be deleted"),
+    boolean("now", ' ', "On a server, delete the data at once, and keep nothing in the trash"),
     boolean("volumes", 'v', "Also delete persistent volumes, with their data"),
 ];
 

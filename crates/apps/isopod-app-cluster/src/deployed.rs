@@ -66,6 +66,14 @@ impl Reach {
         }
     }
 
+    /// Returns the entries of a cluster's trash, and the reason for each that cannot be read.
+    pub async fn trash(self, address: &Address) -> Result<Vec<Result<compose::trash::Entry>>> {
+        match self.connect(address).await? {
+            Some(connection) => compose::trash::list(&connection.client).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
     async fn connect(self, address: &Address) -> Result<Option<Connection>> {
         let policy = match self {
             Self::Named => Policy::Running,
@@ -148,13 +156,20 @@ impl Deployed {
         &self,
         named: &[String],
         is_dry_run: bool,
+        skips_trash: bool,
         accepted: &BTreeSet<String>,
     ) -> Result<()> {
         let name = Some(self.name.clone());
         let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
         let volumes = Volumes::Keep { flags: "--cluster --volumes" };
-        let removal =
-            Removal { named, is_dry_run, volumes, accepted: accepted.clone(), is_sent: false };
+        let removal = Removal {
+            named,
+            is_dry_run,
+            volumes,
+            skips_trash,
+            accepted: accepted.clone(),
+            is_sent: false,
+        };
         removal::remove(&self.connection.client, &project, &self.query, removal).await
     }
 
@@ -234,7 +249,11 @@ impl Deployed {
         self.variable_store().synchronize(node.as_ref()).await.map(drop)
     }
 
-    async fn submit(&self, request: &Request<'_>, timeout: Option<Duration>) -> Result<()> {
+    pub(crate) async fn submit(
+        &self,
+        request: &Request<'_>,
+        timeout: Option<Duration>,
+    ) -> Result<()> {
         let options = rollout::Options::new(&self.address, timeout);
         release::submit(&self.connection.client, &self.name, &self.query, request, &options).await
     }

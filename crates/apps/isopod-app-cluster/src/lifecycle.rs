@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 pub(super) use controller::{Controller, ControllerKind, claim_name, host_path, view};
+use isopod_compose_executor::exposure::is_data_image;
 use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_compose::ANONYMOUS_VOLUME;
 use isopod_kube_types::{Meta, PartialObject, merge_patch};
@@ -101,6 +102,7 @@ impl Deployed {
     pub async fn scale(&self, replicas: &BTreeMap<String, u32>) -> Result<()> {
         let Self { connection, query, name, .. } = self;
         let client = &connection.client;
+        let is_guarded = !self.record.as_ref().is_ok_and(|record| !record.is_guarded());
         let work = async {
             let controllers = Controllers::read(client, query).await?;
             let claims = volumes::Deployed::read(client, query).await?.claims;
@@ -127,6 +129,15 @@ impl Deployed {
                     i64::from(count) <= controller.replicas().max(1) || !has_anonymous,
                     "{service} has an anonymous volume, which replicas cannot share: name the \
                      volume, or use `up --scale` to give each an empty one"
+                );
+                let is_database = is_data_image(controller.image())
+                    && controller
+                        .written_volumes()
+                        .any(|it| claim_name(it).or(host_path(it)).is_some());
+                ensure!(
+                    count <= 1 || controller.replicas() > 1 || !is_database || !is_guarded,
+                    "several replicas of {service} would write to its data, and destroy it: use \
+                     `up --scale`, which names the consent"
                 );
                 changes.push((controller, count));
             }

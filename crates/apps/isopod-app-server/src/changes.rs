@@ -100,13 +100,19 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
 
 /// Returns the application of a request on the cluster, or `None` if it belongs to the engine.
 pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnCluster>> {
-    let effect = match request.change {
+    let effect = match &request.change {
         Change::Up(_) | Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => {
             Effect::Starts
         }
         Change::Down(_) => Effect::Removes,
-        // The trash and the checkpoints are the engine's, wherever the application runs now.
-        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Ok(None),
+        Change::Undelete(entry) => {
+            return search.find_trashed(&request.application, &entry.id, Effect::Starts).await;
+        }
+        Change::Erase(entry) => {
+            return search.find_trashed(&request.application, &entry.id, Effect::None).await;
+        }
+        // The checkpoints are the engine's, wherever the application runs now.
+        Change::EraseCheckpoint(_) => return Ok(None),
         Change::Rollback(_)
         | Change::Start(_)
         | Change::Stop(_)

@@ -101,6 +101,31 @@ impl<'a> Search<'a> {
         Ok(found)
     }
 
+    /// Returns the application on the cluster, if the trash there has this entry of it.
+    pub(crate) async fn find_trashed(
+        &self,
+        name: &str,
+        id: &str,
+        effect: Effect,
+    ) -> Result<Option<OnCluster>> {
+        let Some((reach, address)) = &self.cluster else { return Ok(None) };
+        let entries = Box::pin(reach.trash(address)).await.unwrap_or_else(|error| {
+            // The engine refuses an entry that is not its own.
+            warn(format!("the cluster's trash cannot be read: {error:#}"));
+            Vec::new()
+        });
+        let entry = entries.into_iter().flatten().find(|it| it.id == id && it.application == name);
+        let Some(entry) = entry else { return Ok(None) };
+
+        if effect == Effect::Starts {
+            let is_elsewhere = matches!(self.recorded(name).await?, Some(Place::Elsewhere { .. }));
+            let runs_here =
+                containers(self.engine, name).await?.iter().any(|it| it.state == "running");
+            ensure!(!is_elsewhere && !runs_here, "{name} has left the cluster: move it back first");
+        }
+        self.ask_cluster(name, &[], Some(&entry.namespace), IfUnreachable::Fail).await
+    }
+
     /// Returns the place in the engine's record, if it has one.
     pub async fn recorded(&self, name: &str) -> Result<Option<Place>> {
         match self.engine.apps().find(name).await {

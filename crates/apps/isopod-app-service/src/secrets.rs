@@ -23,10 +23,16 @@ impl Secrets {
         let kept = application.releases.iter().filter(|release| release.is_kept);
         let mut all = variables_of(store, kept.collect()).await?;
         all.push(effective_variables(store).await?);
+        Ok(Self::of(all))
+    }
+
+    /// Returns the secrets among some sets of variables.
+    #[must_use]
+    pub fn of(mut all: Vec<StoredVariables>) -> Self {
         for values in &mut all {
             values.retain(|_, it| it.is_password || it.value.len() >= SECRET_BYTES_MIN);
         }
-        Ok(Self(all))
+        Self(all)
     }
 
     /// Returns a text with `<stored NAME>` in place of each.

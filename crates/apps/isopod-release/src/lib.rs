@@ -28,4 +28,5 @@ pub use archive::{Archive, ArchiveError};
 pub use backup_age::backup_warning;
 pub use client::Audience;
 pub use error::Error;
+pub use operations::is_anonymous;
 pub use worker::main as worker_main;

@@ -75,6 +75,21 @@ pub(crate) fn diagnose(
     Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
 }
 
+/// Conceals the stored variables in what a report quotes of pods.
+pub(crate) async fn conceal(flags: &Parsed, report: &mut isopod_diagnosis::Report) {
+    if report.problems.iter().all(|problem| problem.namespace.is_empty()) {
+        return;
+    }
+    let words = connection_words(flags).unwrap_or_default();
+    let value = |flag: &str| words.iter().find_map(|it| it.strip_prefix(flag)).map(String::from);
+    let address = Address {
+        kubeconfig: value("--kubeconfig="),
+        context: value("--context="),
+        ..Address::default()
+    };
+    Box::pin(isopod_app_cluster::conceal(&address, report)).await;
+}
+
 /// Returns the certificate of the private CA of the cluster that [`connection_words`] selects.
 ///
 /// Any failure gives `None`. The CA may be absent or unreadable for this user, and without it a

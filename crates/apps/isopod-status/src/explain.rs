@@ -109,7 +109,8 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     let connection = Connection::from_flags(flags)?;
     if let Some(operand) = flags.operands.iter().find(|operand| is_url(operand)) {
         ensure!(flags.operands.len() == 1, "a URL must be the only operand");
-        let (name, report) = url::trace(flags, &connection, operand).await?;
+        let (name, mut report) = url::trace(flags, &connection, operand).await?;
+        cluster::conceal(flags, &mut report).await;
         return if is_json { Ok(print_json(&report)?) } else { print(&name, &report) };
     }
     check_no_cluster_is_meant(flags, &connection)?;
@@ -130,6 +131,9 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
             }
         };
         reports.push((operand.as_str(), report));
+    }
+    for (_, report) in &mut reports {
+        cluster::conceal(flags, report).await;
     }
 
     if is_json {

@@ -167,6 +167,15 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
     losses
 }
 
+/// Returns the losses of an `up` that stays attached, and stops the services when it ends.
+#[must_use]
+pub fn attachment(application: &Application) -> BTreeSet<Loss> {
+    let name = &application.name;
+    let text =
+        format!("{name} would change without a review, and stop with this command: add --wait");
+    application.is_guarded().then(|| Loss::new(LossClass::Stop, name, text)).into_iter().collect()
+}
+
 /// Returns the losses of a return from the trash, which replaces data and whatever runs now.
 #[must_use]
 pub fn undeletion(name: &str, has_containers: bool, replaced: &[String]) -> BTreeSet<Loss> {

@@ -12,7 +12,7 @@ use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, GRACE, Result};
+use crate::{Error, Result, expiry};
 
 const VERSION: u32 = 1;
 const ENTRY_FILE: &str = "entry.json";
@@ -33,6 +33,9 @@ pub struct Entry {
     pub author: Author,
     /// Its data. A path comes before any that contains it.
     pub items: Vec<Item>,
+    /// Whether it is data of pods, which only the cluster's entry of the same ID can bring back.
+    #[serde(default)]
+    pub is_of_cluster: bool,
 }
 
 /// A directory or a file in the trash.
@@ -110,22 +113,21 @@ impl Item {
 }
 
 impl Entry {
-    pub(crate) fn new(id: String, application: &str, author: Author) -> Self {
+    pub(crate) fn new(id: String, application: &str, author: &Author) -> Self {
         Self {
             version: VERSION,
             id,
             application: application.to_owned(),
-            author,
+            author: Author { time: Timestamp::now().rfc3339(), ..author.clone() },
             items: Vec::new(),
+            is_of_cluster: false,
         }
     }
 
     /// Returns the time at which it is erased.
     #[must_use]
     pub fn expires(&self) -> Timestamp {
-        // `read` has checked the time.
-        let created = Timestamp::parse(&self.author.time).map_or(0, |time| time.nanos());
-        Timestamp::from_nanos(created + i128::from(GRACE.as_secs()) * 1_000_000_000)
+        expiry(&self.author)
     }
 
     /// Returns the paths that erasing it deletes.
@@ -149,7 +151,7 @@ impl Entry {
 }
 
 impl OpenEntry {
-    pub(crate) fn create(directory: PathBuf, entry: Entry, record: &Path) -> Result<Self> {
+    pub(crate) fn create(directory: PathBuf, entry: Entry, record: Option<&Path>) -> Result<Self> {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(FileError::at("create", &directory))?;
         let opened = Self { _lock: lock(&directory)?, entry, directory };
@@ -157,7 +159,7 @@ impl OpenEntry {
         // The description comes first, so that no secret of the record can outlast the grace.
         opened.save()?;
         for part in RECORD_PARTS {
-            let from = record.join(part);
+            let Some(from) = record.map(|record| record.join(part)) else { break };
             link(&from, &opened.directory.join(part)).map_err(FileError::at("keep", &from))?;
         }
         opened.directory.ancestors().take(3).try_for_each(files::sync_directory)?;

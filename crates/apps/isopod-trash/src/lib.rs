@@ -52,6 +52,19 @@ pub struct Trash {
     data_root: PathBuf,
 }
 
+/// Returns a random ID for an entry.
+#[must_use]
+pub fn new_id() -> String {
+    isopod_base::id::full()[..ID_DIGITS].to_owned()
+}
+
+/// Returns the time at which the entry of a command is erased. An invalid time has long passed.
+#[must_use]
+pub fn expiry(author: &Author) -> Timestamp {
+    let created = Timestamp::parse(&author.time).map_or(0, |time| time.nanos());
+    Timestamp::from_nanos(created + i128::from(GRACE.as_secs()) * 1_000_000_000)
+}
+
 impl Error {
     /// Reports whether the disk had no room for an entry.
     #[must_use]
@@ -69,19 +82,28 @@ impl Trash {
 
     /// Begins an entry with the application's present record. The caller must have its lock.
     pub fn create(&self, application: &str, author: &Author) -> Result<OpenEntry> {
-        let id = isopod_base::id::full()[..ID_DIGITS].to_owned();
-        let author = Author { time: Timestamp::now().rfc3339(), ..author.clone() };
-        let directory = self.directory().join(&id);
+        let entry = Entry::new(new_id(), application, author);
         let record = self.data_root.join(DIRECTORY).join(application);
-        OpenEntry::create(directory, Entry::new(id, application, author), &record)
+        OpenEntry::create(self.directory().join(&entry.id), entry, Some(&record))
+    }
+
+    /// Begins this node's part of an entry of the cluster's trash, which has the record.
+    pub fn create_for_cluster(
+        &self,
+        id: &str,
+        application: &str,
+        author: &Author,
+    ) -> Result<OpenEntry> {
+        check_id(id)?;
+        let mut entry = Entry::new(id.to_owned(), application, author);
+        entry.is_of_cluster = true;
+        OpenEntry::create(self.directory().join(id), entry, None)
     }
 
     /// Locks an entry of an application, so that it does not expire meanwhile.
     pub fn open(&self, application: &str, id: &str) -> Result<OpenEntry> {
         let unknown = || Error::Unknown(id.to_owned());
-        if id.len() != ID_DIGITS || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(unknown());
-        }
+        check_id(id)?;
         let entry = OpenEntry::open(self.directory().join(id))?.ok_or_else(unknown)?;
         if entry.application == application { Ok(entry) } else { Err(unknown()) }
     }
@@ -140,6 +162,11 @@ impl Trash {
     fn directory(&self) -> PathBuf {
         self.data_root.join(TRASH_DIRECTORY)
     }
+}
+
+fn check_id(id: &str) -> Result<()> {
+    let is_valid = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_valid { Ok(()) } else { Err(Error::Unknown(id.to_owned())) }
 }
 
 /// A path that cannot be examined frees nothing, so it counts as being on an ample disk.

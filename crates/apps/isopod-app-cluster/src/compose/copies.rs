@@ -1,7 +1,7 @@
 //! `x-isopod.copies`: the checks that keep a project from running with fewer copies than it asks
 //! for, and the *migration* of its data when the number changes.
 
-mod claims;
+pub(super) mod claims;
 mod driver;
 mod mounts;
 mod record;

@@ -29,7 +29,9 @@ use serde_json::json;
 
 use self::annotation::{ANNOTATION_PREFIX, write};
 pub(super) use self::annotation::{all_locations, forget, read};
-pub(crate) use self::guard::{Mounts, check, compare};
+pub(crate) use self::guard::{
+    Mounts, check, claim_source, compare, foreign_writers, written_sources,
+};
 use super::volumes::Deployed;
 use super::{data_node, data_node_annotation, placement, rollout, warn};
 use crate::lifecycle::{Controller, host_path, view};

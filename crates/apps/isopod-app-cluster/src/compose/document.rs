@@ -75,7 +75,7 @@ pub(super) fn encode_record(
 }
 
 /// Returns the document of a Secret.
-pub(super) fn decode<T: DeserializeOwned>(secret: &Secret) -> Result<T> {
+pub(crate) fn decode<T: DeserializeOwned>(secret: &Secret) -> Result<T> {
     Ok(decode_entry::<Versioned<T>>(secret, DATA_KEY)?.content)
 }
 

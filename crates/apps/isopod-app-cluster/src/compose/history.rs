@@ -27,7 +27,7 @@ use super::{rollout, warn};
 
 pub(super) const RECORD_TYPE: &str = "isopod.io/application";
 const MODEL_TYPE: &str = "isopod.io/release-model";
-pub(super) const SOURCE_TYPE: &str = "isopod.io/release-source";
+pub(crate) const SOURCE_TYPE: &str = "isopod.io/release-source";
 const CANCEL_TYPE: &str = "isopod.io/release-cancel";
 /// The number of entries beside the kept releases. The record must fit a Secret's 1 MiB.
 const EXPIRED_MAX: usize = 20;

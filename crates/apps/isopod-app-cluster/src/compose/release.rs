@@ -17,7 +17,7 @@ mod site;
 mod task;
 mod ticket;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::Result;
@@ -92,6 +92,8 @@ pub(crate) enum Request<'a> {
     Rollback(Rollback<'a>),
     Data(data::DataRollback<'a>),
     Variables(VariableChange<'a>),
+    /// Starts the services of a release that has come back from the trash, with their replicas.
+    Undelete(u64, &'a BTreeMap<String, Option<u32>>),
 }
 
 impl Change {
@@ -117,7 +119,7 @@ impl Request<'_> {
         match self {
             Self::Rollback(rollback) => rollback.base,
             Self::Data(rollback) => rollback.base,
-            Self::Up(_) | Self::Variables(_) => None,
+            Self::Up(_) | Self::Variables(_) | Self::Undelete(..) => None,
         }
     }
 
@@ -127,6 +129,7 @@ impl Request<'_> {
             Self::Rollback(_) => "rollback",
             Self::Data(_) => "rollback --data",
             Self::Variables(_) => "env",
+            Self::Undelete(..) => "trash restore",
         }
     }
 }
@@ -233,6 +236,9 @@ async fn begin(
             Planner::new(client, site.history, options).await?.rollback(rollback, plan).await?
         }
         Request::Data(rollback) => Some(data::propose(client, &site, options, *rollback).await?),
+        Request::Undelete(number, running) => {
+            Some(Planner::new(client, site.history, options).await?.undelete(*number, running)?)
+        }
         Request::Variables(change) => {
             let stand_in = stand_in(change, site.history).await?;
             service::plan_variables(&mut site, &application, &findings, change.update, stand_in)

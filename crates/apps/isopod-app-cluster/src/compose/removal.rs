@@ -17,8 +17,11 @@ use serde_json::Value;
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
 use super::history::History;
-use super::review::settle;
-use super::{Loaded, load, lock, of_services, warn};
+use super::remains::Remains;
+use super::review::{settle, with_remains};
+use super::trash::{Doomed, Entry};
+use super::volumes::Deployed;
+use super::{Loaded, data, load, lock, of_services, warn};
 use crate::Address;
 use crate::commands::{delete, delete_quietly};
 use crate::console::stdout;
@@ -92,10 +95,11 @@ pub(crate) struct Removal<'a> {
     pub(crate) named: &'a [String],
     pub(crate) is_dry_run: bool,
     pub(crate) volumes: Volumes,
+    /// `--now`
+    pub(crate) skips_trash: bool,
     /// The losses to which the user consents.
     pub(crate) accepted: BTreeSet<String>,
-    /// Whether the command comes from another machine. The record goes with the services, and so
-    /// cannot tell a later `down --volumes` that the data is a server's.
+    /// Whether the command comes from another machine.
     pub(crate) is_sent: bool,
 }
 
@@ -125,6 +129,7 @@ pub(crate) async fn down(address: &Address, flags: &Parsed) -> Result<()> {
         named: &named,
         is_dry_run: flags.on("dry-run"),
         volumes,
+        skips_trash: flags.on("now"),
         accepted: flags.list("accept").iter().cloned().collect(),
         is_sent: address.ssh_host()?.is_some(),
     };
@@ -136,7 +141,7 @@ pub(crate) async fn remove(
     client: &Client,
     project: &Project,
     whole: &Query,
-    Removal { named, is_dry_run, volumes, mut accepted, is_sent }: Removal<'_>,
+    Removal { named, is_dry_run, volumes, skips_trash, mut accepted, is_sent }: Removal<'_>,
 ) -> Result<()> {
     let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
@@ -149,20 +154,25 @@ pub(crate) async fn remove(
     };
 
     let doomed = objects(client, &selected).await?;
-    let data = own_claims.iter().filter(|claim| why_kept(claim).is_none());
+    let doomed_claims =
+        Vec::from_iter(own_claims.iter().filter(|claim| why_kept(claim).is_none()).cloned());
     if is_dry_run {
-        for object in doomed.iter().map(|(_, object)| object).chain(data) {
+        for object in doomed.iter().map(|(_, object)| object).chain(&doomed_claims) {
             writeln!(stdout(), "delete {}", label(object))?;
         }
         return Ok(());
     }
 
     // `down` must work with a damaged record, which may be that of a server's application.
-    let record = History::read(client, whole).await;
-    let was_sent = is_sent || !record.is_ok_and(|history| !history.application.was_sent);
-    let application = Application { was_sent, ..Application::new(&project.name) };
+    let record =
+        async { with_remains(client, &project.name, &History::read(client, whole).await?).await };
+    let mut application = match record.await {
+        Ok((record, _)) => Application { name: project.name.clone(), ..record },
+        Err(_) => Application { was_sent: true, ..Application::new(&project.name) },
+    };
+    application.was_sent |= is_sent;
     let is_whole = named.is_empty() && doomed.iter().any(|(kind, _)| CONTROLLERS.contains(kind));
-    let deleted = data.map(|claim| claim.name().to_owned()).collect();
+    let deleted = doomed_claims.iter().map(|claim| claim.name().to_owned()).collect();
     let removal = review::Removal { is_whole, deleted, detached: BTreeSet::new() };
     settle(&project.name, review::removal(&application, &removal), &mut accepted)?;
 
@@ -170,7 +180,21 @@ pub(crate) async fn remove(
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
     }
 
+    let has_grace =
+        application.is_guarded() && !skips_trash && (is_whole || !doomed_claims.is_empty());
     let work = async {
+        let mut entry = None;
+        if has_grace {
+            let (id, doomed) =
+                (isopod_trash::new_id(), Doomed { claims: &doomed_claims, node: None });
+            entry = Some(
+                Entry::create(client, &project.name, &whole.namespace, &id, "down", doomed).await?,
+            );
+        }
+        if application.is_guarded() && named.is_empty() {
+            leave_remains(client, project, whole, &application, &doomed_claims).await?;
+        }
+
         remove_objects(client, &selected).await?;
         if !named.is_empty() {
             History::read(client, whole).await?.forget(client, &names).await?;
@@ -179,8 +203,20 @@ pub(crate) async fn remove(
         for claim in &own_claims {
             if let Some(reason) = why_kept(claim) {
                 writeln!(stdout(), "{} kept; {reason}", label(claim))?;
-                continue;
             }
+        }
+        if let Some(entry) = entry {
+            // A pod that still ran would write to the volume in the trash.
+            if !doomed_claims.is_empty() {
+                await_absence(client, &Resource::PODS, whole).await?;
+            }
+            entry.take_claims(client).await?;
+            doomed_claims
+                .iter()
+                .try_for_each(|claim| writeln!(stdout(), "{} deleted", label(claim)))?;
+            return entry.announce();
+        }
+        for claim in &doomed_claims {
             delete(client, &claims, claim).await?;
             if let Err(error) = await_absence(client, &claims, &Query::named(&claim.key())).await {
                 warn(error);
@@ -189,6 +225,28 @@ pub(crate) async fn remove(
         Ok(())
     };
     lock::hold(client, &project.name, whole, "down", work).await
+}
+
+/// Notes the data that stays of a server's application, or forgets the application if none does.
+async fn leave_remains(
+    client: &Client,
+    project: &Project,
+    whole: &Query,
+    record: &Application,
+    deleted: &[Value],
+) -> Result<()> {
+    let deployed = Deployed::read(client, whole).await?;
+    let mut sources = match Remains::read(client, &project.name, whole).await {
+        Ok(Some(earlier)) if deployed.controllers.is_empty() => earlier.sources,
+        _ => data::written_sources(project, &deployed),
+    };
+    sources
+        .retain(|source| deleted.iter().all(|claim| *source != data::claim_source(claim.name())));
+
+    if sources.is_empty() && deployed.claims.len() == deleted.len() {
+        return Remains::delete(client, &project.name, whole).await;
+    }
+    Remains::new(record, sources).save(client, &project.name, whole).await
 }
 
 /// Returns why `down --volumes` keeps a claim of the project. Compose deletes the volumes that the

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, stderr, stdin};
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use isopod_app::{Application, Commit, Loss};
 use isopod_app_service::{Error as Refusal, compare_inputs, consent, prevailing_source_id};
 use isopod_client::api::apps::Source;
 use isopod_compose_executor::{exposure, load_source};
-use isopod_kube_client::Client;
-use isopod_transaction::review::{self, Present, Proposal};
+use isopod_kube_client::{Client, Object, Query};
+use isopod_transaction::review::{self, Mount, Present, Proposal};
 
-use super::data::Mounts;
+use super::data::{self, Mounts};
+use super::remains::Remains;
+use super::volumes::Deployed;
 use super::{History, Loaded, UpRequest, warn};
 use crate::confirm;
 
@@ -19,6 +22,8 @@ use crate::confirm;
 /// time under the lock, since a colleague may have deployed meanwhile.
 pub(crate) struct Review {
     application: Application,
+    /// The data of the application while it is down.
+    idle_sources: BTreeSet<String>,
     present: Present,
     proposal: Proposal,
     accepted: BTreeSet<String>,
@@ -31,7 +36,9 @@ impl Review {
         request: &UpRequest,
         Loaded { project, source, .. }: &mut Loaded,
     ) -> Result<Self> {
-        let history = History::read(client, &request.address.query(&project.name)).await?;
+        let query = request.address.query(&project.name);
+        let history = History::read(client, &query).await?;
+        let (application, idle_sources) = with_remains(client, &project.name, &history).await?;
         let files = Vec::from_iter(source.texts.keys().cloned());
         let (commit, lineage) = request.provenance.trace(&project.directory, &files);
         source.untracked = lineage.untracked;
@@ -45,7 +52,7 @@ impl Review {
             ancestors: lineage.ancestors,
             ..Proposal::default()
         };
-        if proposal.is_sent || history.application.is_guarded() {
+        if proposal.is_sent || application.is_guarded() {
             let old = running_source(client, &history).await?;
             let is_open = open_ports(&history.application, old.as_ref());
             exposure::make_private(project, source, is_open).iter().for_each(warn);
@@ -54,7 +61,7 @@ impl Review {
         }
 
         let accepted = request.accepted.clone();
-        let mut review = Self { application: history.application, present, proposal, accepted };
+        let mut review = Self { application, idle_sources, present, proposal, accepted };
         review.settle()?;
         Ok(review)
     }
@@ -68,14 +75,40 @@ impl Review {
         self.proposal.commit.clone()
     }
 
-    /// Repeats the review with the mounts of the converted project.
-    pub(super) fn add_mounts(
+    /// Repeats the review with the mounts of the converted project. `unsent` are the empty paths whose
+    /// files are in its commit.
+    pub(super) async fn add_mounts(
         &mut self,
-        Mounts { running, planned, sources }: Mounts,
+        client: &Client,
+        query: &Query,
+        deployed: &Deployed,
+        mounts: Mounts,
+        unsent: BTreeSet<String>,
     ) -> Result<()> {
+        for (source, name) in data::foreign_writers(client, query, &mounts).await? {
+            self.present.foreign.insert(source, Application::new(&name));
+        }
+        let Mounts { mut running, mut planned, sources, contested } = mounts;
+        for mount in planned.iter_mut().filter(|mount| unsent.contains(&mount.source)) {
+            mount.has_data = false;
+        }
+
+        let exists = |source: &&String| {
+            source.starts_with('/')
+                || deployed.claims.iter().any(|it| data::claim_source(it.name()) == **source)
+        };
+        running.extend(self.idle_sources.iter().filter(exists).map(|source| Mount {
+            service: self.application.name.clone(),
+            target: PathBuf::new(),
+            source: source.clone(),
+            has_data: true,
+        }));
+
         self.present.mounts = running;
         self.proposal.mounts = planned;
         self.proposal.sources = sources;
+        self.proposal.contested = contested;
+        self.proposal.unsent = unsent;
         self.settle()
     }
 
@@ -88,6 +121,22 @@ impl Review {
         let losses = review::release(&self.application, &self.present, &self.proposal);
         settle(&self.application.name, losses, &mut self.accepted)
     }
+}
+
+/// Returns the record by which a change is reviewed, and the data of an application that is down.
+pub(super) async fn with_remains(
+    client: &Client,
+    project: &str,
+    history: &History,
+) -> Result<(Application, BTreeSet<String>)> {
+    let remains = match history.application.releases.is_empty() {
+        true => Remains::read(client, project, &history.query).await?,
+        false => None,
+    };
+    Ok(remains.map_or_else(
+        || (history.application.clone(), BTreeSet::new()),
+        |it| (it.application, it.sources),
+    ))
 }
 
 /// Fails unless `accepted` covers the losses, or the person at the terminal adds them to it.

@@ -1,5 +1,6 @@
 //! The client's part of `up` on a cluster: it loads, builds and converts a project, and submits it.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use isopod_app_service::{ensure_same_variables, logins};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
+use isopod_compose_executor::data::has_data;
 use isopod_compose_executor::{ProjectFiles, stored_variables};
 use isopod_kube_client::Query;
 use isopod_kube_compose::{Application, Target, convert};
@@ -63,7 +65,8 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     let mut draft = Box::pin(build_and_convert(request, &connection, loaded)).await?;
 
     // These checks come before the first change to the project's data and claims.
-    let Draft { project, target, application, deployed, directories, .. } = &mut draft;
+    let Draft { project, source, query, target, application, deployed, directories, .. } =
+        &mut draft;
     lock::ensure_not_moving(client, &project.name, &target.namespace).await?;
     let size = request.new_volumes.chosen_size();
     let migration =
@@ -73,7 +76,10 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     deployed.check_no_data_is_left_behind(application)?;
     // A migration gives the services other claims on purpose, and brings their data along.
     if review.is_guarded() && migration.is_none() {
-        review.add_mounts(data::compare(project, deployed, application))?;
+        let mounts = data::compare(project, deployed, application);
+        review
+            .add_mounts(client, query, deployed, mounts, unsent_paths(request, project, source))
+            .await?;
     } else {
         data::check(project, deployed, application)?;
     }
@@ -144,6 +150,16 @@ async fn build_and_convert(
         engine,
         has_new_logins,
     })
+}
+
+/// Returns the empty data paths of an upload whose files are in its commit. From another checkout, such
+/// files reach the cluster as a copy.
+fn unsent_paths(request: &UpRequest, project: &Project, source: &Source) -> BTreeSet<String> {
+    let Some(upload) = request.provenance.upload() else { return BTreeSet::new() };
+    let unsent = source.data.iter().filter(|(relative, path)| {
+        upload.tracked_mounts.contains(&project.directory.join(relative)) && !has_data(path)
+    });
+    unsent.map(|(_, path)| path.display().to_string()).collect()
 }
 
 /// Returns the paths of its node that a workload mounts.

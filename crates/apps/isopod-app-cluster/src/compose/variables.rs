@@ -25,7 +25,7 @@ use super::document::{self, Slot};
 use super::warn;
 use crate::Address;
 
-pub(super) const TYPE: &str = "isopod.io/variables";
+pub(crate) const TYPE: &str = "isopod.io/variables";
 const OWNER_LABEL: &str = "isopod.io/variables-of";
 /// The number of replaced revisions that are remembered, so that no engine brings one back.
 const SUPERSEDED_MAX: usize = 2000;

@@ -55,12 +55,13 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
                     "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
                 );
             }
-            deployed.remove(services, is_dry_run, &request.accepted_losses).await?;
+            deployed.remove(services, is_dry_run, terms.now, &request.accepted_losses).await?;
         }
         Change::RunJob(terms) => {
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
         }
-        Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
+        Change::Undelete(entry) => deployed.undelete(&entry.id, &request.accepted_losses).await?,
+        Change::Erase(entry) => deployed.erase(&entry.id).await?,
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Cancel => deployed.cancel().await?,
     }

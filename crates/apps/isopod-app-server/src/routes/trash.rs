@@ -2,38 +2,74 @@
 
 use std::sync::Arc;
 
-use axum::Json;
+use anyhow::Result;
 use axum::extract::State;
+use axum::response::Response;
 use isopod_app_api::{Problem, Role, Scope, TrashEntry, TrashList};
+use isopod_app_cluster::trash as cluster;
+use isopod_base::times::Timestamp;
 use isopod_compose_executor::is_copy;
 use isopod_trash::{Entry, Trash};
 
 use super::answer::{Answer, Sender};
+use super::apps::read;
 use crate::authorize::{Access, authorize, covers};
 use crate::operations::queue::Queue;
+use crate::place::Search;
 
 /// Lists the data that was deleted or replaced in the last week.
 #[utoipa::path(get, path = "/v1/trash", responses((status = OK, body = TrashList), (status = "default", body = Problem)))]
 pub(super) async fn trash(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
-) -> Answer<Json<TrashList>> {
+) -> Answer<Response> {
     authorize(&caller, Access::Site(&Scope::default()))?;
     let trash = Trash::of(&queue.machine.data_root);
+    read(&queue, Scope::default(), async move |search| {
+        let mut list = list(&trash, search).await?;
+        list.entries.retain(|entry| covers(&caller.role, &entry.application));
+        if caller.role != Role::Admin {
+            list.problems.clear();
+        }
+        Ok(list)
+    })
+    .await
+}
 
-    let mut list = TrashList::default();
-    for entry in tokio::task::spawn_blocking(move || trash.list()).await?? {
-        match entry {
-            Ok(entry) if covers(&caller.role, &entry.application) => {
-                list.entries.push(summary(entry))
-            }
-            Err(error) if caller.role == Role::Admin => {
-                list.problems.push(isopod_base::chain(&error).to_string());
-            }
-            Ok(_) | Err(_) => {}
+/// Lists the entries of the engine and of the cluster.
+async fn list(trash: &Trash, search: &Search<'_>) -> Result<TrashList> {
+    let mut all = Vec::new();
+    if let Some((reach, address)) = &search.cluster {
+        match Box::pin(reach.trash(address)).await {
+            Ok(entries) => all.extend(entries.into_iter().map(|it| it.map(cluster_summary))),
+            Err(error) => all.push(Err(error.context("the cluster cannot be asked"))),
         }
     }
-    Ok(Json(list))
+    all.extend(trash.list()?.into_iter().map(|entry| Ok(summary(entry?))));
+
+    let mut list = TrashList::default();
+    for entry in all {
+        match entry {
+            // The directories that a restore has replaced on this node are part of the cluster's entry.
+            Ok(entry) => match list.entries.iter_mut().find(|it| it.id == entry.id) {
+                Some(whole) => whole.data.extend(entry.data),
+                None => list.entries.push(entry),
+            },
+            Err(error) => list.problems.push(format!("{error:#}")),
+        }
+    }
+    list.entries.sort_by_key(|entry| Timestamp::parse(&entry.expires).ok());
+    Ok(list)
+}
+
+fn cluster_summary(entry: cluster::Entry) -> TrashEntry {
+    TrashEntry {
+        data: entry.data(),
+        expires: entry.expires().rfc3339(),
+        id: entry.id,
+        application: entry.application,
+        author: entry.author,
+    }
 }
 
 fn summary(entry: Entry) -> TrashEntry {

@@ -27,7 +27,7 @@ use isopod_transaction::history;
 pub(crate) use self::adopt::add_missing_variables;
 pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
-pub(crate) use self::review::is_anonymous;
+pub use self::review::is_anonymous;
 use crate::action::{Action, Directories, Rollback};
 use crate::client::Peer;
 use crate::engine::Engine;

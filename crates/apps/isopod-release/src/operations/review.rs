@@ -149,6 +149,7 @@ fn contested_mounts(project: &Project, goal: &Goal, planned: &[Mount]) -> Vec<Mo
 }
 
 /// Reports whether a volume has a name that the engine has made up.
-pub(crate) fn is_anonymous(name: &str) -> bool {
+#[must_use]
+pub fn is_anonymous(name: &str) -> bool {
     name.len() == ANONYMOUS_NAME_LENGTH && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

@@ -151,6 +151,15 @@ impl Worker<'_> {
         accepted: &BTreeSet<String>,
     ) -> Result<bool> {
         let name = self.engine.name;
+        if entry.is_of_cluster {
+            let places =
+                Vec::from_iter(entry.items.iter().map(|it| it.location.display().to_string()));
+            return Err(Error::Failed(format!(
+                "this is data of a cluster's pods, and no server has the rest of the entry: copy what \
+                 you need from {}",
+                places.join(", ")
+            )));
+        }
         if self.store.load()?.place != Place::Engine {
             return Err(Error::Failed(format!("{name} has moved away: move it back first")));
         }

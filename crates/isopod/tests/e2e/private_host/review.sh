@@ -67,6 +67,7 @@ fails '--accept share:shop_rows' up --scale store=2
 fails '--accept share:' remote compose scale store=2
 fails '--accept stop:shop' remote down
 fails '--accept delete:shop_rows' remote down --volumes --accept stop --accept delete
+fails '--accept stop:shop' remote up
 is "$running" remote ps -q --filter name=shop-store
 
 # A developer's mount of the code would be empty on the server.
@@ -122,6 +123,12 @@ pages broken
 fails unhealthy up
 is good remote exec pages-web-1 cat /srv/index
 
+# A diagnosis conceals the value that a container has, although another is stored by now.
+echo another-key | remote env set -p pages --no-release KEY
+remote exec pages-web-1 sh -c 'echo "refused $KEY" >/proc/1/fd/1'
+remote kill pages-web-1
+[[ $(remote explain pages) == *'refused <stored KEY>'* ]]
+
 # A database in an image of the project's own is known by its port.
 mkdir ../own && cd ../own || exit
 remote tag postgres own
@@ -138,3 +145,5 @@ YAML
 up
 remote exec own-db-1 touch /rows/row
 fails '--accept abandon:' up --renew-anon-volumes
+fails '--accept abandon:' remote compose rm --stop --force
+fails '--accept delete:' remote compose rm --stop --force --volumes

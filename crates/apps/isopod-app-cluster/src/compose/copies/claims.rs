@@ -31,13 +31,13 @@ const BINDING_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The place at which pods find a claim's files.
-pub(super) struct Place {
-    pub(super) node: String,
+pub(in crate::compose) struct Place {
+    pub(in crate::compose) node: String,
     pub(super) path: PathBuf,
 }
 
 /// Returns the place of a claim that has a volume.
-pub(super) async fn locate(
+pub(in crate::compose) async fn locate(
     client: &Client,
     claim: &PersistentVolumeClaim,
 ) -> Result<Option<Place>> {
@@ -123,7 +123,10 @@ pub(super) async fn await_bound(client: &Client, key: &Key) -> Result<Persistent
 }
 
 /// Makes the future claim name the volume of its staging claim.
-pub(super) fn adopt(claim: &mut PersistentVolumeClaim, staging: &PersistentVolumeClaim) {
+pub(in crate::compose) fn adopt(
+    claim: &mut PersistentVolumeClaim,
+    staging: &PersistentVolumeClaim,
+) {
     claim.spec = staging.spec.clone();
     // The `volume.*` annotations name the provisioner and the node. Kubernetes sets them only on a
     // pending claim, so they are copied.
@@ -163,28 +166,46 @@ pub(super) async fn switch(client: &Client, migration: &Migration, volume: &Volu
     let claim = &volume.claim;
     let staging = migration.staging_key(volume);
 
-    // A volume that is reserved by name is never released, and no other claim can take it.
-    let new: PersistentVolume =
-        objects::get(client, &Key::new("", &claim.spec.volume_name)).await?;
-    if new.spec.claim_ref.as_ref().is_some_and(|it| it.name == staging.name) {
-        let reference = json!({"name": claim.name(), "uid": null, "resourceVersion": null});
-        let patch = json!({"spec": {"claimRef": reference}});
-        client.patch(&Resource::PERSISTENT_VOLUMES.path(&new.key()), Patch::Merge, &patch).await?;
-    }
-
+    reserve(client, &staging, claim).await?;
     let old = objects::find::<PersistentVolumeClaim>(client, &claim.key()).await?;
     if let Some(old) = old.filter(|it| volume.source == Source::Claim { uid: it.uid().into() }) {
         delete(client, &old).await?;
     }
+    hand_over(client, &staging, claim).await
+}
+
+/// Creates a claim that takes its volume from the claim `from`, and deletes that.
+pub(in crate::compose) async fn hand_over(
+    client: &Client,
+    from: &Key,
+    claim: &PersistentVolumeClaim,
+) -> Result<()> {
+    reserve(client, from, claim).await?;
     rollout::create_missing(client, &claim.to_json()).await?;
-    if await_bound(client, &claim.key()).await?.spec.volume_name != new.name() {
+    if await_bound(client, &claim.key()).await?.spec.volume_name != claim.spec.volume_name {
         bail!("somebody else has created the claim {}; delete it", claim.key());
     }
-    delete_staging(client, &staging).await
+    delete_staging(client, from).await
+}
+
+/// Reserves the volume of `from` for a claim. A volume that is reserved by name is never released, and
+/// no other claim can take it.
+async fn reserve(client: &Client, from: &Key, claim: &PersistentVolumeClaim) -> Result<()> {
+    let volume: PersistentVolume =
+        objects::get(client, &Key::new("", &claim.spec.volume_name)).await?;
+    let owner = volume.spec.claim_ref.as_ref().map(|it| Key::new(&it.namespace, &it.name));
+    if owner.as_ref() == Some(from) {
+        let reference = json!({"name": claim.name(), "uid": null, "resourceVersion": null});
+        let patch = json!({"spec": {"claimRef": reference}});
+        client
+            .patch(&Resource::PERSISTENT_VOLUMES.path(&volume.key()), Patch::Merge, &patch)
+            .await?;
+    }
+    Ok(())
 }
 
 /// Deletes a staging claim, and with it the volume that it still has.
-pub(super) async fn delete_staging(client: &Client, key: &Key) -> Result<()> {
+pub(in crate::compose) async fn delete_staging(client: &Client, key: &Key) -> Result<()> {
     match objects::find(client, key).await? {
         Some(claim) => delete(client, &claim).await,
         None => Ok(()),

@@ -1,14 +1,15 @@
 //! Compares the mounts that run with those of a new release, so that no service loses its data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
 use isopod_app_service::{check_mounts, is_data_path};
 use isopod_compose::Project;
-use isopod_compose_executor::data;
-use isopod_kube_client::Object;
-use isopod_kube_compose::Application;
+use isopod_compose_executor::{data, exposure};
+use isopod_kube_client::{Client, Object, Query};
+use isopod_kube_compose::{Application, PROJECT_LABEL};
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::Volume;
 use isopod_kube_workload::object_name;
 use isopod_transaction::review::Mount;
@@ -23,6 +24,8 @@ pub(crate) struct Mounts {
     pub(crate) planned: Vec<Mount>,
     /// The claims and paths that a service of the files mounts afterwards, even if only to read.
     pub(crate) sources: BTreeSet<String>,
+    /// The planned mounts to which several replicas of a database server write.
+    pub(crate) contested: Vec<Mount>,
 }
 
 /// Fails if a service would find an empty directory where it has data now.
@@ -56,11 +59,61 @@ pub(crate) fn compare(project: &Project, deployed: &Deployed, application: &Appl
         |it: &&Controller| project.disabled.keys().any(|name| object_name(name) == it.workload());
     let users = new.iter().chain(old.iter().filter(is_left_alone));
     let sources = users.flat_map(|it| &it.pod().volumes).filter_map(source_of).collect();
+
+    let is_contested = |controller: &&Controller| {
+        let service =
+            project.services.values().find(|it| object_name(&it.name) == controller.workload());
+        controller.replicas() > 1
+            && service.and_then(|it| it.text("image")).is_some_and(exposure::is_data_image)
+    };
+    let contested = Vec::from_iter(new.iter().filter(is_contested).cloned());
+    // The review counts the running writers, and two are enough for that.
+    let second_replicas = old.iter().filter(|it| it.replicas() > 1);
+    let writers = Vec::from_iter(old.iter().chain(second_replicas).cloned());
     Mounts {
-        running: mounts(project, &old, &|_| true),
+        running: mounts(project, &writers, &|_| true),
         planned: mounts(project, &new, &has_data),
         sources,
+        contested: mounts(project, &contested, &has_data),
     }
+}
+
+/// Returns the claims and paths to which the deployed services write.
+pub(crate) fn written_sources(project: &Project, deployed: &Deployed) -> BTreeSet<String> {
+    let all = mounts(project, &deployed.typed_controllers(), &|_| true);
+    all.into_iter().map(|mount| mount.source).collect()
+}
+
+/// Returns the new paths of a release to which another project's services write, with its name. A
+/// claim is shared only within a namespace, and on purpose.
+pub(crate) async fn foreign_writers(
+    client: &Client,
+    own: &Query,
+    Mounts { running, planned, .. }: &Mounts,
+) -> Result<BTreeMap<String, String>> {
+    let mut new = BTreeSet::from_iter(planned.iter().map(|mount| mount.source.as_str()));
+    new.retain(|source| source.starts_with('/') && running.iter().all(|old| old.source != *source));
+    let mut writers = BTreeMap::new();
+    if new.is_empty() {
+        return Ok(writers);
+    }
+
+    let others = Query { labels: PROJECT_LABEL.into(), ..Query::default() };
+    for controller in Deployed::read(client, &others).await?.typed_controllers() {
+        let project = controller.label(PROJECT_LABEL).unwrap_or_default();
+        let is_own = controller.namespace() == own.namespace
+            && own.labels == format!("{PROJECT_LABEL}={project}");
+        let paths = written_mounts(&controller).filter_map(|(_, volume)| host_path(volume));
+        for path in paths.filter(|path| !is_own && new.contains(path)) {
+            writers.insert(path.to_owned(), project.to_owned());
+        }
+    }
+    Ok(writers)
+}
+
+/// Returns the review's name for a claim.
+pub(crate) fn claim_source(name: &str) -> String {
+    format!("the claim {name}")
 }
 
 fn mounts(
@@ -84,7 +137,7 @@ fn mounts(
 
 fn source_of(volume: &Volume) -> Option<String> {
     match (claim_name(volume), host_path(volume)) {
-        (Some(claim), _) => Some(format!("the claim {claim}")),
+        (Some(claim), _) => Some(claim_source(claim)),
         (_, Some(path)) if is_data_path(Path::new(path)) => Some(path.to_owned()),
         _ => None,
     }

@@ -220,6 +220,24 @@ impl<'a> Planner<'a> {
         Ok(Some(proposal))
     }
 
+    /// Plans the start of a release whose objects are gone. No job runs.
+    pub(super) fn undelete(
+        &self,
+        number: u64,
+        running: &BTreeMap<String, Option<u32>>,
+    ) -> Result<Proposal<Services, Task>> {
+        let mut services = Services::new();
+        let mut steps = Vec::new();
+        for (name, service) in self.history.model(number)? {
+            let replicas = running.get(name);
+            if replicas.is_some() && !service.is_job() {
+                steps.push(Step::new(name));
+            }
+            services.insert(name.clone(), service.scaled(replicas.copied().flatten()));
+        }
+        Ok(self.propose(Origin::Rollback(number), services, self.task(steps)))
+    }
+
     fn task(&self, steps: Vec<Step>) -> Task {
         let mut options = self.options.clone();
         if self.history.fallback().is_some() {

@@ -1,0 +1,258 @@
+//! `trash restore` and `trash erase` on a cluster.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app::{Application, Outcome};
+use isopod_compose_executor::data::has_data;
+use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_compose::PROJECT_LABEL;
+use isopod_kube_operations::objects;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{PersistentVolumeClaim, Pod, Secret};
+use isopod_kube_workload::label_value;
+use isopod_transaction::review;
+use isopod_trash::{OpenEntry, Origin, Trash};
+use serde_json::Value;
+
+use super::{Doomed, Entry, OBJECT_TYPE, STORES, erase, parts_of};
+use crate::Deployed;
+use crate::compose::release::Request;
+use crate::compose::remains::Remains;
+use crate::compose::review::settle;
+use crate::compose::{
+    History, backups, data, document, is_outage, lock, removal, resource_of, volumes, warn,
+};
+use crate::console::stderr;
+use crate::engine::Engine;
+use crate::lifecycle::host_path;
+
+/// The directories that a restore has replaced on this node.
+struct Directories {
+    trash: Trash,
+    entry: OpenEntry,
+}
+
+impl Deployed {
+    /// Deletes an entry of the trash for good.
+    pub async fn erase(&self, id: &str) -> Result<()> {
+        let client = &self.connection.client;
+        let work = async {
+            let entry = Entry::read(client, &self.query.namespace, id).await?;
+            self.erase_entry(&entry).await
+        };
+        lock::hold(client, &self.name, &self.query, "trash erase", work).await
+    }
+
+    /// Brings back an entry's data, record and variables, and starts its release. Whatever that replaces
+    /// goes to the trash. After an interruption, a second call goes on with the data that is left.
+    pub async fn undelete(&self, id: &str, accepted: &BTreeSet<String>) -> Result<()> {
+        let client = &self.connection.client;
+        let work = async {
+            let entry = Entry::read(client, &self.query.namespace, id).await?;
+            let release = self.put_back(&entry, accepted.clone()).await?;
+            Ok((entry, release))
+        };
+        let (entry, release) =
+            lock::hold(client, &self.name, &self.query, "trash restore", work).await?;
+        // The node's engine has a copy of the variables.
+        self.variables().await?;
+
+        let started = match release {
+            Some(number) => self.submit(&Request::Undelete(number, &entry.running), None).await,
+            None => Ok(writeln!(stderr(), "The application was down: `isopod up` starts it")?),
+        };
+        if started.as_ref().is_err_and(is_outage) {
+            return started;
+        }
+        if started.is_err() {
+            warn("the data is back, but its release has not started: use `isopod up`");
+        }
+        self.erase_entry(&entry).await.and(started)
+    }
+
+    /// Exchanges the application's state for the entry's. Returns the release that ran then.
+    async fn put_back(&self, entry: &Entry, mut accepted: BTreeSet<String>) -> Result<Option<u64>> {
+        let Self { connection, query, name, .. } = self;
+        let client = &connection.client;
+
+        // These checks come before the first change.
+        let stores = saved_stores(client, entry).await?;
+        let claims = claims_in_the_way(client, entry).await?;
+        let directories = self.directories(entry).await?;
+        let mut replaced = Vec::from_iter(claims.iter().map(|claim| claim.name().to_owned()));
+        for target in directories.iter().flat_map(|it| targets(&it.entry)) {
+            self.ensure_unshared(target).await?;
+            replaced.extend(has_data(target).then(|| target.display().to_string()));
+        }
+        let is_running = !volumes::Deployed::read(client, query).await?.controllers.is_empty();
+        settle(name, review::undeletion(name, is_running, &replaced), &mut accepted)?;
+
+        let doomed = Doomed { claims: &claims, node: entry.node.as_deref() };
+        let id = isopod_trash::new_id();
+        let present =
+            Entry::create(client, name, &query.namespace, &id, "trash restore", doomed).await?;
+        removal::remove_objects(client, query).await?;
+        removal::await_absence(client, &Resource::PODS, query).await?;
+        present.take_claims(client).await?;
+
+        for pair in entry.pairs() {
+            pair.put_back(client).await?;
+        }
+        if let Some(directories) = directories {
+            directories.exchange(&present)?;
+        }
+        for store in &stores {
+            client.create(&resource_of(store)?, store).await?;
+        }
+        if stores.is_empty() && Remains::read(client, name, query).await?.is_none() {
+            let sources = entry.data().iter().map(|claim| data::claim_source(claim)).collect();
+            Remains::new(&Application::new(name), sources).save(client, name, query).await?;
+        }
+        backups::restore_variables(client, name, &query.namespace, &entry.variables).await?;
+
+        if is_running || !replaced.is_empty() || present.variables != entry.variables {
+            present.announce()?;
+        } else {
+            self.erase_entry(&present).await?;
+        }
+        let release = close_transaction(client, query).await?;
+        Ok(release.filter(|_| !entry.running.is_empty()))
+    }
+
+    async fn erase_entry(&self, entry: &Entry) -> Result<()> {
+        // Those of another node expire there.
+        if entry.node.is_some() && entry.node == self.connection.local_node() {
+            match self.local_trash().await?.open(&self.name, &entry.id) {
+                Err(isopod_trash::Error::Unknown(_)) => {}
+                opened => opened?.erase()?,
+            }
+        }
+        erase(&self.connection.client, &entry.namespace, &entry.id).await
+    }
+
+    async fn directories(&self, entry: &Entry) -> Result<Option<Directories>> {
+        let Some(node) = &entry.node else { return Ok(None) };
+        ensure!(
+            entry.node == self.connection.local_node(),
+            "its data is on {node}: run this there"
+        );
+
+        let trash = self.local_trash().await?;
+        match trash.open(&self.name, &entry.id) {
+            Err(isopod_trash::Error::Unknown(_)) => {
+                bail!("the trash of {node} no longer has its data")
+            }
+            opened => Ok(Some(Directories { entry: opened?, trash })),
+        }
+    }
+
+    async fn local_trash(&self) -> Result<Trash> {
+        let info = Engine::of(&self.address)?.client.info().await?;
+        Ok(Trash::of(info.docker_root_dir.as_ref()))
+    }
+
+    /// Fails if a pod of another application on this node mounts a path within `target`.
+    async fn ensure_unshared(&self, target: &Path) -> Result<()> {
+        let node = self.connection.local_node().unwrap_or_default();
+        let running = Query::with_fields(format!("spec.nodeName={node},status.phase=Running"));
+        for pod in objects::list::<Pod>(&self.connection.client, &running).await? {
+            let is_own = pod.namespace() == self.query.namespace
+                && pod.label(PROJECT_LABEL) == Some(&label_value(&self.name));
+            let mut paths = pod.spec.volumes.iter().filter_map(host_path);
+            let uses_it = paths.any(|path| Path::new(path).starts_with(target));
+            ensure!(
+                is_own || !uses_it,
+                "{} uses {} too: stop it first",
+                pod.key(),
+                target.display()
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Directories {
+    /// Puts them back, and gives the present ones to the entry `present`.
+    fn exchange(self, present: &Entry) -> Result<()> {
+        let mut replaced =
+            self.trash.create_for_cluster(&present.id, &present.application, &present.author)?;
+        // A directory returns before the paths inside it.
+        for item in self.entry.items.iter().rev().filter(|item| item.is_present()) {
+            let Origin::Path(target) = &item.origin else { continue };
+            if has_data(target) {
+                replaced.add(item.origin.clone(), target)?;
+            }
+            item.put_back(target)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the places to which an entry of the node has yet to return data.
+fn targets(entry: &OpenEntry) -> impl Iterator<Item = &Path> {
+    entry.items.iter().filter(|item| item.is_present()).filter_map(|item| match &item.origin {
+        Origin::Path(path) => Some(path.as_path()),
+        Origin::Volume { .. } => None,
+    })
+}
+
+/// Returns the entry's Secrets and ConfigMaps. A server creates them with all rights, so they are held
+/// to those kinds and to the entry's namespace.
+async fn saved_stores(client: &Client, entry: &Entry) -> Result<Vec<Value>> {
+    let query =
+        Query { fields: format!("type={OBJECT_TYPE}"), ..parts_of(&entry.namespace, &entry.id) };
+    let mut stores = Vec::new();
+    for secret in objects::list::<Secret>(client, &query).await? {
+        let mut store: Value = document::decode(&secret)?;
+        let is_store = STORES.contains(&resource_of(&store)?) && store["metadata"].is_object();
+        ensure!(is_store, "secret/{} is damaged", secret.name());
+        store["metadata"]["namespace"] = entry.namespace.as_str().into();
+        stores.push(store);
+    }
+    ensure!(stores.len() == entry.object_count, "the entry {} is incomplete", entry.id);
+    Ok(stores)
+}
+
+/// Returns the present claims that have the names of the entry's. Fails if the services of that time
+/// would lack a volume.
+async fn claims_in_the_way(client: &Client, entry: &Entry) -> Result<Vec<Value>> {
+    for (name, volume) in &entry.mounted {
+        let key = Key::new(&entry.namespace, name);
+        let claim = objects::find::<PersistentVolumeClaim>(client, &key).await?;
+        // A replaced directory belongs into the very volume that it came from.
+        ensure!(
+            claim.is_some_and(|it| entry.node.is_none() || it.spec.volume_name == *volume),
+            "the volume {name} has been deleted since: bring it back first, if `isopod trash ls` has it"
+        );
+    }
+
+    let mut in_the_way = Vec::new();
+    for pair in entry.pairs() {
+        let volume = &pair.own.spec.volume_name;
+        let present = client.find(&Resource::PERSISTENT_VOLUME_CLAIMS, &pair.own.key()).await?;
+        let is_back = present.as_ref().is_some_and(|it| it["spec"]["volumeName"].text() == volume);
+        if is_back || volume.is_empty() {
+            continue;
+        }
+        ensure!(pair.is_in_trash(client).await?, "the trash no longer has {}", pair.own.name());
+        in_the_way.extend(present);
+    }
+    Ok(in_the_way)
+}
+
+/// Ends the release that was under way in a restored record, and returns the one that ran. That of a
+/// `rollback --data` would otherwise replace the data again.
+async fn close_transaction(client: &Client, query: &Query) -> Result<Option<u64>> {
+    let history = History::read(client, query).await;
+    let mut history = history.context("the data is back, but its record cannot be read")?;
+    if history.application.transaction.take().is_some() {
+        let open =
+            history.application.releases.iter_mut().filter(|it| it.outcome == Outcome::Pending);
+        open.for_each(|release| release.outcome = Outcome::Failed);
+        history.save(client).await?;
+    }
+    Ok(history.application.current)
+}
