@@ -10,7 +10,7 @@ use isopod_trash::{OpenEntry, Origin, Trash};
 
 use super::Session;
 use super::transfer::{Replaced, Transfer};
-use crate::engine::PROJECT_LABEL;
+use crate::engine::{Engine, PROJECT_LABEL};
 use crate::manifest::{Data, Owner};
 use crate::output::{say, warn};
 
@@ -67,7 +67,7 @@ impl Grace {
             say(format!("For a week, `isopod trash restore {}` undoes this", entry.id));
         }
         if !self.entries.is_empty() {
-            start_site_server(session);
+            start_site_server(session.engine);
         }
     }
 }
@@ -110,8 +110,7 @@ fn origin_of(session: &Session<'_>, data: &Data, target: &Path) -> Origin {
 }
 
 /// The site's server erases entries in time. Any request starts it, as does the engine's next start.
-fn start_site_server(session: &Session<'_>) {
-    let engine = session.engine;
+pub(super) fn start_site_server(engine: &Engine) {
     let site = Client::new(async || Ok(Box::new(engine.client.dial().await?) as Box<dyn Stream>));
     if let Err(error) = engine.run(site.trash()) {
         warn(format!("the trash is emptied only after the engine's next start: {error}"));

@@ -4,6 +4,7 @@
 //! when all have done so does the application stop, for the exchange.
 
 mod crossing;
+mod grace;
 mod on_cluster;
 pub(crate) mod order;
 mod redeploy;

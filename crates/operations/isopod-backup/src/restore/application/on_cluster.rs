@@ -78,6 +78,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     refuse_unloadable(loads.keys(), &controllers, &mut outline);
     let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
+    transfers.keep_replaced(&nodes, &deployed);
     let stop = || stopped.stop(&deployed, lease.as_ref());
     let damage = transfers.run(session, state, project, stop, || stopped.resume(&deployed))?;
 
@@ -124,6 +125,7 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let loads = plan_loads(saved, &mut outline)?;
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
+    transfers.keep_replaced(&nodes, &deployed);
     let damage = transfers.run(
         session,
         state,

@@ -10,6 +10,7 @@ use isopod_command::Parsed;
 use isopod_restic::Repository;
 use serde::{Deserialize, Serialize};
 
+use super::grace::{self, NodeEntry};
 use super::saved::InBackup;
 use crate::cluster::Cluster;
 use crate::engine::{Engine, resolved};
@@ -18,6 +19,7 @@ use crate::output::warn;
 use crate::remote::Starter;
 use crate::rendezvous::{Party, Tally, Vote};
 use crate::restore::cluster::ClaimStep;
+use crate::restore::grace::start_site_server;
 use crate::restore::hold::Hold;
 use crate::restore::space::Needs;
 use crate::restore::transfer::{Staged, Transfer};
@@ -63,6 +65,9 @@ pub(super) struct Share {
     /// The targets that the plan took for missing, and so did not mark as replaced.
     #[serde(default)]
     pub(super) vacant: Vec<PathBuf>,
+    /// The entry of the trash that gets the replaced data.
+    #[serde(default)]
+    pub(super) trash: Option<NodeEntry>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -157,8 +162,12 @@ impl<'a> Worker<'a> {
     ) -> Result<()> {
         let meet_others = |vote| party.map_or(Ok(()), |party| meet(party, vote).map(drop));
         let mut staged = Staged::default();
+        let mut kept = None;
         let mut prepare = || {
             self.stage(share, &mut staged)?;
+            if let Some(entry) = &share.trash {
+                kept = entry.open(self.engine)?;
+            }
             // All machines have staged their data. The server now stops the application.
             meet_others(Vote::object_if(staged.damaged_count > 0))?;
             // The application has stopped.
@@ -177,7 +186,17 @@ impl<'a> Worker<'a> {
             on_exchange();
             let targets = staged.transfers().into_iter().map(|it| it.target.clone());
             let occupied = BTreeSet::from_iter(targets.filter(|target| may_exist(target)));
-            staged.install(&occupied, |_| Ok(()))?;
+            staged.install(&occupied, |old| {
+                kept.as_mut().map_or(Ok(()), |it| grace::keep(it, old))
+            })?;
+        }
+        match share.trash.as_ref().zip(kept) {
+            Some((entry, kept)) if prepared.is_ok() => {
+                entry.announce(&kept);
+                start_site_server(self.engine);
+            }
+            Some((_, kept)) => kept.erase()?,
+            None => {}
         }
         let result = prepared.map(drop);
         if let Err(error) = staged.remove_previous() {

@@ -132,7 +132,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let draft = cluster.run(draft).context("no data was replaced")?;
 
     let mounts = workloads::mounts(draft.controllers.iter())?;
-    let transfers = place_on_cluster(sources, deployed, &nodes, &mounts)?;
+    let mut transfers = place_on_cluster(sources, deployed, &nodes, &mounts)?;
+    transfers.keep_replaced(&nodes, deployed);
     let stopped = Stopped::of(deployed)?;
     let stop = || stopped.stop(deployed, lease.as_ref());
     let damage = transfers.run(session, state, project, stop, || stopped.resume(deployed))?;

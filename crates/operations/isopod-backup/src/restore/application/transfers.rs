@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, anyhow, ensure};
 use isopod_kube_client::{Key, Object, Query, Resource};
 
+use super::grace::Grace;
 use super::order::{self, Canceled, Item, Load, Order, Share, Task, Worker};
 use super::saved::{InBackup, SavedApplication};
 use super::stopped::LockLost;
-use super::workloads;
-use crate::cluster::{Cluster, Node, PersistentVolume, PersistentVolumeClaim};
+use super::workloads::{self, Deployed};
+use crate::cluster::{Cluster, Node, PersistentVolume, PersistentVolumeClaim, REPLICAS_DIRECTORY};
 use crate::hooks::{LOAD_KEY, parse_command};
 use crate::manifest::{Dump, Image, Outcome};
 use crate::remote::{self, Invocation};
@@ -42,6 +43,7 @@ pub(super) struct Transfers {
     vacant: BTreeMap<Host, Vec<PathBuf>>,
     /// The images to load where they are missing: on this machine, and on each that gets data.
     pub(super) images: Vec<InBackup<Image>>,
+    grace: Option<Grace>,
 }
 
 /// The step that a restore has reached, which decides what its failure leaves behind.
@@ -220,17 +222,41 @@ impl Transfers {
         self.required.entry(host).or_default().push(path);
     }
 
+    /// Makes [`Transfers::run`] move the data that it replaces to the trash.
+    pub(super) fn keep_replaced(&mut self, nodes: &Nodes<'_>, deployed: &Deployed) {
+        let is_replaced = |(host, item): &(&Host, &Item)| {
+            let is_vacant = self.vacant.get(*host).is_some_and(|all| all.contains(&item.target));
+            item.data.item.outcome == Outcome::Saved && !is_vacant
+        };
+        let all =
+            self.items.iter().flat_map(|(host, items)| items.iter().map(move |it| (host, it)));
+        let replaced = Vec::from_iter(all.filter(is_replaced));
+        if replaced.is_empty() || nodes.session.options.erases_now {
+            return;
+        }
+
+        let can_return = replaced.iter().all(|(host, item)| {
+            **host == Host::Local && !item.target.starts_with(REPLICAS_DIRECTORY)
+        });
+        let node = nodes.own.as_ref().filter(|_| can_return).map(|it| it.metadata.name.clone());
+        self.grace = Some(Grace::new(deployed, node));
+    }
+
     /// Replaces the data on all machines, or on none. `stop` stops the application, and `resume`
     /// undoes that if nothing is replaced after all.
     pub(super) fn run(
-        self,
+        mut self,
         session: &Session<'_>,
         state: &State,
         project: &str,
         stop: impl FnOnce() -> Result<()>,
         resume: impl FnOnce() -> Result<()>,
     ) -> Result<Damage> {
-        let shares = self.into_shares(session.options);
+        let grace = self.grace.take();
+        let mut shares = self.into_shares(session.options);
+        for (_, share) in shares.iter_mut().filter(|(_, share)| !share.items.is_empty()) {
+            share.trash = grace.as_ref().map(|grace| grace.entry.clone());
+        }
         let worker = Worker::of(session);
         // An unfinished earlier restore may have left a mix of old and restored data, on which the
         // application must not start.
@@ -249,6 +275,7 @@ impl Transfers {
             // `Worker::restore` waits at the same three barriers. At the first, all data is staged.
             let directed = order::meet(&party, Vote::Proceed).and_then(|staged| {
                 damage.is_found = staged.has_objection;
+                grace.iter().try_for_each(Grace::begin)?;
                 let stopped = stop();
                 // The command that has the lock now may have removed what `resume` would create.
                 if !stopped.as_ref().is_err_and(anyhow::Error::is::<LockLost>) {
@@ -278,6 +305,7 @@ impl Transfers {
             phase != Phase::Exchanging,
             "{project} is half restored, and stays stopped; run this again:\n  {causes}"
         );
+        grace.iter().for_each(Grace::cancel);
         if phase == Phase::Stopping && may_resume {
             state.end_restore(&parts(project));
             resume().with_context(|| {
@@ -295,7 +323,7 @@ impl Transfers {
             let required = self.required.remove(&host).unwrap_or_default();
             let vacant = self.vacant.remove(&host).unwrap_or_default();
             let images = self.images.clone();
-            shares.push((host, Share { items, images, options, required, vacant }));
+            shares.push((host, Share { items, images, options, required, vacant, trash: None }));
         }
         shares
     }
