@@ -38,6 +38,7 @@ mod inputs;
 pub mod logins;
 mod mounts;
 mod policy;
+pub mod reach;
 mod reverted;
 mod review;
 mod revision;

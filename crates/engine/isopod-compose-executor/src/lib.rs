@@ -44,6 +44,7 @@ mod network;
 mod observe;
 mod planning;
 mod pre_start;
+pub mod preview_domains;
 mod probe;
 mod release;
 mod request;

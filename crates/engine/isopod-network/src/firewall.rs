@@ -13,7 +13,7 @@ use crate::nft::Subnet;
 use crate::nft::{self, Batch, DataType, Direction, Hook, INET, Register, Rule};
 use crate::ports::{Protocol, Publication};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// A network's facts for the firewall rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub struct Zone {
     pub subnets: Vec<Subnet>,
     /// Nothing leaves it, nothing comes in.
     pub internal: bool,
+    /// The only TCP addresses to which connections are forwarded, if those are limited.
+    pub egress: Option<Vec<SocketAddr>>,
     /// Whether the source of what leaves it is changed to the host's.
     pub masquerade: bool,
     /// The address it is changed to; otherwise that of the interface that it leaves by.
@@ -229,6 +231,9 @@ impl Firewall {
                 batch.add_rule(FORWARD, &bridge(Source).drop());
                 batch.add_rule(FORWARD, &bridge(Destination).drop());
             }
+            if let Some(addresses) = &zone.egress {
+                limit_egress(batch, &zone.bridge, addresses);
+            }
         }
         for zone in zones.iter().filter(|zone| !zone.internal) {
             self.add_forwarding(batch, zone);
@@ -286,6 +291,23 @@ impl Firewall {
         }
         batch.add_rule(FORWARD, &Rule::new().interface(Destination, &zone.bridge).drop());
     }
+}
+
+/// Forwards a bridge's connections only to some TCP addresses. Another network's container is none.
+fn limit_egress(batch: &mut Batch, bridge: &str, addresses: &[SocketAddr]) {
+    use Direction::{Destination, Source};
+    let leaving = || Rule::new().interface(Source, bridge);
+    for address in addresses {
+        let (v6, prefix) = if address.is_ipv6() { (true, 128) } else { (false, 32) };
+        let to_host = leaving().outside_group(Destination, BRIDGE_GROUP).family(v6).network(
+            Destination,
+            &octets(address.ip()),
+            prefix,
+        );
+        let to_port = to_host.protocol(libc::IPPROTO_TCP as u8).port(address.port());
+        batch.add_rule(FORWARD, &to_port.accept());
+    }
+    batch.add_rule(FORWARD, &leaving().reject());
 }
 
 /// Exempts traffic between pods from the masquerading rules that follow.

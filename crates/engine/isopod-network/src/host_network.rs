@@ -284,6 +284,11 @@ impl HostNetwork {
 
     fn ensure_bridge(&self, links: &Links, bridge: &Bridge) -> Result<Link> {
         let name = &bridge.zone.bridge;
+        if bridge.zone.egress.is_some() && self.lock().firewall.is_off {
+            let message =
+                "a network's route out can be limited only by the engine's firewall, which is off";
+            return Err(Error::Forbidden(message.to_owned()));
+        }
         let known = |state: &State| state.built && state.zones.get(name) == Some(&bridge.zone);
         let is_ready = |state: &State| known(state) && state.is_forwarding;
         if let Some(link) = links.find(name)?

@@ -45,6 +45,7 @@ impl Fixture {
             bridge: "br0".into(),
             subnets: parse(["172.18.0.0/16", "fd00::/64"]),
             internal: false,
+            egress: None,
             masquerade: true,
             source_v4: None,
             source_v6: None,

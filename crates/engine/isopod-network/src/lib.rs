@@ -62,7 +62,7 @@ pub use isopod_netfilter::{Subnet, SubnetError};
 pub use links::BRIDGE_GROUP;
 pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
-pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
+pub use options::{BridgeOptions, EGRESS_OPTION, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
 pub use translation::{TranslatedNetwork, Translation};
 pub use watch::Watch;

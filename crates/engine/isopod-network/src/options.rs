@@ -5,11 +5,13 @@ use crate::firewall::GatewayMode;
 use crate::host_network::MacvlanMode;
 use crate::links::NAME_LIMIT;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use isopod_base::units::parse_bool;
 
 const MTU: &str = "com.docker.network.driver.mtu";
+/// isopod's own option, which limits a bridge's route out to some TCP addresses.
+pub const EGRESS_OPTION: &str = "io.isopod.network.egress";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 
 /// Of the driver `bridge`.
@@ -35,6 +37,8 @@ pub struct BridgeOptions {
     pub gateway_mode_ipv6: GatewayMode,
     /// The bridge gets no IPv4 address.
     pub inhibit_ipv4: bool,
+    /// The only TCP addresses that its containers reach outside the host, if they are limited.
+    pub egress: Option<Vec<SocketAddr>>,
     /// First part of the interfaces' names in containers.
     pub interface_prefix: String,
 }
@@ -53,6 +57,7 @@ impl BridgeOptions {
             gateway_mode_ipv4: GatewayMode::Nat,
             gateway_mode_ipv6: GatewayMode::Nat,
             inhibit_ipv4: false,
+            egress: None,
             interface_prefix: "eth".into(),
         };
         for (key, value) in options {
@@ -80,6 +85,12 @@ impl BridgeOptions {
                 }
                 "com.docker.network.host_ipv4" => parsed.host_ipv4 = Some(address(key, value)?),
                 "com.docker.network.host_ipv6" => parsed.host_ipv6 = Some(address(key, value)?),
+                EGRESS_OPTION => {
+                    let addresses =
+                        value.split(',').map(str::parse).collect::<std::result::Result<_, _>>();
+                    let expected = "a list of ADDRESS:PORT, separated by commas";
+                    parsed.egress = Some(addresses.map_err(|_| invalid(key, value, expected))?);
+                }
                 MTU => parsed.mtu = mtu(key, value)?,
                 INTERFACE_PREFIX => parsed.interface_prefix = interface_prefix(key, value)?,
                 _ => {}
@@ -249,6 +260,8 @@ mod tests {
             ("com.docker.network.bridge.name", "a name that is too long"),
             ("com.docker.network.bridge.host_binding_ipv4", "1.2.3"),
             (MTU, "10"),
+            (EGRESS_OPTION, ""),
+            (EGRESS_OPTION, "192.0.2.1:443,example.com:443"),
         ] {
             let error = bridge(key, value).expect_err(key).to_string();
             assert!(error.contains(key), "{error}");

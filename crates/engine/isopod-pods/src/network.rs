@@ -60,6 +60,7 @@ impl Network {
                 bridge: BRIDGE.into(),
                 subnets: settings.node.clone(),
                 internal: false,
+                egress: None,
                 masquerade: true,
                 source_v4: None,
                 source_v6: None,

@@ -5,8 +5,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use isopod_app_service::reach;
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project, Service, is_remote_context, is_true, join_path, labels};
+use isopod_compose_executor::preview_domains;
 use isopod_docker_cli::session::Session;
 
 const SERVICE_FIELDS: &str = "attach build cap_drop command configs cpu_period cpu_quota cpu_shares \
@@ -21,7 +23,7 @@ const BUILD_FIELDS: &str = "additional_contexts args context dockerfile dockerfi
     no_cache no_cache_filter platforms pull secrets shm_size target";
 const HOOK_FIELDS: &str = "command environment image per_replica user working_dir";
 const ATTACHMENT_FIELDS: &str = "aliases gw_priority interface_name priority";
-const NETWORK_FIELDS: &str = "driver enable_ipv4 enable_ipv6 internal name";
+const NETWORK_FIELDS: &str = "driver driver_opts enable_ipv4 enable_ipv6 internal name";
 /// The log drivers that write only the engine's own files.
 const LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
 /// The values of `security_opt` that only take privileges away.
@@ -30,9 +32,9 @@ const HARDENING: [&str; 3] =
 const LIMIT_FIELDS: &str = "cpus memory pids";
 /// The starts of the labels on which the engine and the proxy act.
 const RESERVED_LABELS: [&str; 4] = ["com.docker.", "io.isopod.", "isopod.", "traefik."];
-/// The exceptions: these labels' commands run in the project's own container.
-const BACKUP_COMMAND_LABELS: [&str; 2] =
-    ["isopod.io/backup-command", "isopod.io/backup-load-command"];
+/// The exceptions: these labels act only on the project's own containers.
+const OWN_LABELS: [&str; 3] =
+    ["isopod.io/backup-command", "isopod.io/backup-load-command", reach::LABEL];
 /// The starts of the keys of a route that name the server's files, or another host.
 const RESERVED_ROUTE_KEYS: [&str; 3] = ["acme_", "certificate", "forward_auth"];
 /// The field in which isopod names the volume that stands for a file.
@@ -119,6 +121,9 @@ fn check_names(project: &Project, tree: &Path) -> Result<()> {
 pub(super) fn check_privileges(project: &Project, tree: &Path, data: &[PathBuf]) -> Result<()> {
     for (key, node) in &project.networks {
         allow_only(node, &format!("networks.{key}"), NETWORK_FIELDS)?;
+        if let Some(options) = node.get("driver_opts") {
+            allow_only(options, &format!("networks.{key}.driver_opts"), reach::NETWORK_OPTION)?;
+        }
     }
     for (key, node) in &project.volumes {
         // `check_names` has refused any driver but the built-in one.
@@ -294,8 +299,13 @@ fn allow_only(node: &Node, place: &str, allowed: &str) -> Result<()> {
     for (field, value) in node.entries() {
         // Of isopod's own extensions, only these are the user's to write.
         let is_extension = field.starts_with("x-") && !field.starts_with("x-isopod-")
-            || ["x-isopod-publish-all", "x-isopod-run-once", super::preview::ONLINE_FIELD]
-                .contains(&field.as_str());
+            || [
+                "x-isopod-publish-all",
+                "x-isopod-run-once",
+                super::preview::ONLINE_FIELD,
+                preview_domains::FIELD,
+            ]
+            .contains(&field.as_str());
         if !is_extension && !allowed.split_whitespace().any(|name| name == field) {
             return refuse(value, &format!("{place}.{field}"), PRIVILEGED);
         }
@@ -309,7 +319,7 @@ fn refuse_prefixes(
     node: Option<&Node>,
     prefixes: &[&str],
 ) -> Result<()> {
-    let is_exception = |key: &str| BACKUP_COMMAND_LABELS.contains(&key);
+    let is_exception = |key: &str| OWN_LABELS.contains(&key);
     for (key, value) in entries(node).iter().filter(|(key, _)| !is_exception(key)) {
         let plain = key.to_ascii_lowercase().replace('-', "_");
         if prefixes
@@ -373,6 +383,7 @@ mod tests {
             ("volumes_from: ['container:bank']", "", FOREIGN),
             ("secrets: [key]", "secrets: {key: {file: link/passwd}}", FOREIGN),
             ("networks: [n]", "networks: {n: {name: bank_default}}", FOREIGN),
+            ("networks: [n]", "networks: {n: {driver_opts: {parent: eth0}}}", PRIVILEGED),
             ("network_mode: host", "", FOREIGN),
             ("build: link, image: shop-web", "", FOREIGN),
             ("build: {context: ., dockerfile: /etc/passwd}, image: shop", "", FOREIGN),

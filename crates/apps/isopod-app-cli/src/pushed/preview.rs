@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::reach::{self, Destinations};
 use isopod_base::{Digest, files};
 use isopod_client::api::apps::{PREVIEW_INFIX, parent_of};
 use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Node, Project, Service};
+use isopod_compose_executor::preview_domains;
 use serde_json::{Value, json};
 
 const FILE_NAME: &str = ".isopod-preview.yaml";
@@ -16,7 +18,7 @@ const FILE_NAME: &str = ".isopod-preview.yaml";
 const LABEL_LENGTH_MAX: usize = 24;
 /// The field by which a service keeps its way out in a preview.
 pub(super) const ONLINE_FIELD: &str = "x-isopod-preview-online";
-/// The only network of a preview that has a way out.
+/// The only network of a preview that leads everywhere.
 const ONLINE_NETWORK: &str = "isopod-online";
 /// The keys of a route that concern production's names alone.
 const DROPPED_KEYS: [&str; 4] = ["certificate", "certificate_key", "redirect_from", "share_with"];
@@ -65,12 +67,42 @@ pub(super) fn compose_files(
 
     let path = directory.join(FILE_NAME);
     // It may quote variables.
-    files::replace(&path, overrides(project, branch).as_bytes(), 0o600)?;
+    files::replace(&path, overrides(project, branch)?.as_bytes(), 0o600)?;
     Ok(project.files.iter().cloned().chain([path]).collect())
 }
 
 fn is_online(service: &Service) -> bool {
     service.at(ONLINE_FIELD).and_then(Node::as_bool) == Some(true)
+}
+
+/// The network by which a service leaves a preview.
+struct WayOut {
+    key: String,
+    definition: Value,
+    extra_hosts: Vec<String>,
+}
+
+/// Returns a service's way out, if its file gives it one.
+fn way_out(service: &Service) -> Result<Option<WayOut>> {
+    let has_own_networks = service.at("network_mode").is_none();
+    if is_online(service) {
+        let way = WayOut {
+            key: ONLINE_NETWORK.to_owned(),
+            definition: json!({}),
+            extra_hosts: Vec::new(),
+        };
+        return Ok(has_own_networks.then_some(way));
+    }
+
+    let Some(text) = service.labels("labels").remove(reach::LABEL) else { return Ok(None) };
+    let field = format!("services.{}.labels", service.name);
+    ensure!(has_own_networks, "{field}: {} needs a service without network_mode", reach::LABEL);
+    let destinations = Destinations::resolve(&text).context(field)?;
+    Ok(Some(WayOut {
+        key: format!("isopod-reach-{}", service.name),
+        definition: json!({"driver_opts": {reach::NETWORK_OPTION: destinations.network_option()}}),
+        extra_hosts: destinations.extra_hosts().collect(),
+    }))
 }
 
 /// Returns whether a label gives the proxy a route.
@@ -79,7 +111,7 @@ fn names_domain(label: &str) -> bool {
         || label.starts_with("isopod.proxy.") && label.ends_with(".domain")
 }
 
-fn overrides(project: &Project, branch: &str) -> String {
+fn overrides(project: &Project, branch: &str) -> Result<String> {
     let label = label(branch);
     let services = Vec::from_iter(project.services.values().chain(project.disabled.values()));
     let mut domains = BTreeMap::new();
@@ -89,6 +121,7 @@ fn overrides(project: &Project, branch: &str) -> String {
         Some(route)
     }));
 
+    let mut open_networks = serde_json::Map::new();
     let mut text = "services:\n".to_owned();
     for (service, route) in services.iter().zip(routes) {
         let mut fields = vec![
@@ -101,12 +134,17 @@ fn overrides(project: &Project, branch: &str) -> String {
             // Nobody enables this profile, so the schedule rests.
             fields.push("profiles: !override [isopod-production]".to_owned());
         }
-        if is_online(service) && service.at("network_mode").is_none() {
+        if service.takes_stored_variables() {
+            fields.push(format!("{}: {}", preview_domains::FIELD, literal(&json!(domains))));
+        }
+        if let Some(WayOut { key, definition, extra_hosts }) = way_out(service)? {
             // A file that names any network loses the default one, unless it names that too.
             let own = service.at("networks").map(Node::entries).unwrap_or_default();
-            let keys = own.iter().map(|(key, _)| key.as_str()).chain([ONLINE_NETWORK]);
+            let keys = own.iter().map(|(key, _)| key.as_str()).chain([key.as_str()]);
             let networks = Value::from_iter(keys.map(|key| (key, json!({}))));
             fields.push(format!("networks: {}", literal(&networks)));
+            fields.push(format!("extra_hosts: {}", literal(&extra_hosts.into())));
+            open_networks.insert(key, definition);
         }
         if let Some(own) = service.text("image").and_then(|it| built_image(project, &services, it))
         {
@@ -138,8 +176,8 @@ fn overrides(project: &Project, branch: &str) -> String {
             };
             definitions.insert(key.clone(), definition);
         }
-        if section == "networks" && services.iter().any(|service| is_online(service)) {
-            definitions.insert(ONLINE_NETWORK.to_owned(), json!({}));
+        if section == "networks" {
+            definitions.append(&mut open_networks);
         }
         text += &format!("{section}: {}\n", literal(&definitions.into()));
     }
@@ -148,7 +186,7 @@ fn overrides(project: &Project, branch: &str) -> String {
         Some((key.clone(), json!({"content": moved_value(node.get("content")?, &domains)?})))
     };
     let configs = Value::Object(project.configs.iter().filter_map(moved_config).collect());
-    text + &format!("configs: {}\n", literal(&configs))
+    Ok(text + &format!("configs: {}\n", literal(&configs)))
 }
 
 /// Returns the preview's name for an image that one of the services builds under any of its names.
@@ -211,17 +249,7 @@ fn moved_entries<'a>(
 
 /// Returns a text or a list of texts with the preview's domains, if it names one of production's.
 fn moved_value(node: &Node, domains: &BTreeMap<String, String>) -> Option<Value> {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-.@_".contains(c);
-    let moved = |old: &str| {
-        let mut new = String::new();
-        for piece in old.split_inclusive(|c| !is_in_name(c)) {
-            let word = piece.trim_end_matches(|c| !is_in_name(c));
-            new += domains.get(word).map_or(word, String::as_str);
-            new += &piece[word.len()..];
-        }
-        Value::from(new)
-    };
-
+    let moved = |old: &str| Value::from(preview_domains::replace(old, domains));
     let old = node.to_json();
     let new = match &old {
         Value::String(text) => moved(text),
@@ -240,7 +268,8 @@ fn literal(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use isopod_compose_executor::{ProjectLookup, find_project};
+    use isopod_client::api::apps::Variable;
+    use isopod_compose_executor::{ProjectFiles, ProjectLookup, find_project};
 
     use super::*;
 
@@ -253,6 +282,45 @@ mod tests {
         assert!(
             labels.iter().all(|it| it.len() < 32 && !it.starts_with('-') && !it.contains("--"))
         );
+    }
+
+    #[test]
+    fn a_preview_reaches_what_its_file_names_and_has_its_domains_in_stored_variables() {
+        let tree = tempfile::tempdir().unwrap();
+        let compose = "
+services:
+  web:
+    image: a
+    extra_hosts: ['own:192.0.2.9']
+    labels: {isopod.io/copy-may-reach: 'localhost:25, 192.0.2.7:443'}
+    x-stored-variables: true
+    x-isopod: {domain: shop.test}";
+        std::fs::write(tree.path().join("compose.yaml"), compose).unwrap();
+        let load = |files: Vec<PathBuf>| {
+            let files = files.iter().map(|file| file.display().to_string()).collect();
+            let lookup =
+                ProjectLookup { files, name: Some("shop--x".into()), ..ProjectLookup::default() };
+            let url = Variable { value: "https://shop.test/a".into(), ..Variable::default() };
+            ProjectFiles::read(&lookup, None)
+                .load([("URL".to_owned(), url)].into())
+                .unwrap()
+                .found
+                .project
+        };
+
+        let production = load(vec![tree.path().join("compose.yaml")]);
+        let preview = load(compose_files(&production, "x", tree.path()).unwrap());
+        let url = |project: &Project| project.services["web"].labels("environment")["URL"].clone();
+        assert_eq!(
+            [url(&production), url(&preview)],
+            ["https://shop.test/a", "https://x.preview.shop.test/a"]
+        );
+
+        let hosts = preview.services["web"].at("extra_hosts").unwrap().to_json().to_string();
+        assert!(hosts.contains("192.0.2.9") && hosts.contains("127.0.0.1"), "{hosts}");
+        let options = preview.networks["isopod-reach-web"].get("driver_opts").unwrap().to_json();
+        assert_eq!(options, json!({reach::NETWORK_OPTION: "127.0.0.1:25,192.0.2.7:443"}));
+        assert_eq!(preview.networks["default"].get("internal").unwrap().as_bool(), Some(true));
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod claims;
 mod container;
 mod copies;
 mod deploy;
+mod egress;
 mod fields;
 mod files;
 mod grants;
@@ -229,6 +230,7 @@ impl<'a> Converter<'a> {
     fn manifests(&mut self, workload: &Workload) -> Result<Vec<Value>> {
         let (mut translated, omissions) = objects(workload);
         self.open_to_shared_networks(workload, &mut translated);
+        self.open_egress(workload, &mut translated)?;
         for omission in omissions {
             self.omit(omission.field.compose_name(), &omission.reason);
         }

@@ -8,7 +8,7 @@ use isopod_kube_workload::{Attachment, Mode, Port, Protocol, PublishMode, Worklo
 use crate::fields::NO_LABELS;
 use crate::reader::Pairs;
 use crate::spec::{self, Endpoint, Ipam, Network, Networking, ServiceSpec};
-use crate::{Converter, Result};
+use crate::{Converter, Result, egress};
 
 const ONE_INTERFACE: &str = "a pod has one interface, with a changing address";
 const CLUSTER_RANGE: &str = "addresses come from the cluster's range";
@@ -99,7 +99,8 @@ impl Converter<'_> {
             aliases.extend(own.map(|(_, alias)| alias.to_owned()));
         }
 
-        let internal = network.is_some_and(|network| network.internal);
+        let internal =
+            network.is_some_and(|it| it.internal || it.driver_opts.get(egress::OPTION).is_some());
         Ok(Attachment { network: key.to_owned(), aliases, internal })
     }
 
@@ -143,7 +144,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Checks a network's `driver_opts`, none of which has an effect on pods.
+    /// Checks a network's `driver_opts`. Only [`egress::OPTION`] has an effect on pods.
     ///
     /// A security option is refused if the service would lose its protection, and is otherwise
     /// accepted. Every other option gets a warning.
@@ -170,7 +171,7 @@ impl Converter<'_> {
                 "host_binding_ipv4" if is_one_address && opens_on_default_address => {
                     "the ports would open on every address; give each port its own"
                 }
-                "encrypted" | "enable_icc" | "host_binding_ipv4" => continue,
+                "encrypted" | "enable_icc" | "host_binding_ipv4" | egress::OPTION => continue,
                 _ => {
                     self.omit(field, &format!("its option {name} has no effect on pods"));
                     continue;

@@ -15,6 +15,7 @@ use isopod_compose_files::{
 
 use super::source;
 use crate::error::{Error, Result};
+use crate::preview_domains;
 
 /// The field of a secret or config that changes with its variable, and with it the services' hashes.
 const REVISION: &str = "x-isopod-revision";
@@ -135,8 +136,9 @@ pub(super) fn complete(project: &mut Project, without_files: &Project, stored: &
 /// `env set` would succeed and change nothing.
 fn pass_all(project: &mut Project, stored: &StoredVariables) {
     for service in project.services.values_mut().filter(|it| it.takes_stored_variables()) {
+        let domains = service.labels(preview_domains::FIELD);
         for (name, variable) in stored {
-            service.set_variable(name, &variable.value);
+            service.set_variable(name, &preview_domains::replace(&variable.value, &domains));
         }
     }
 }

@@ -322,6 +322,7 @@ pub(crate) fn bridge_of(network: &Network) -> Result<Bridge> {
             bridge: bridge_name(network, &options),
             subnets: subnets().map(|subnet| subnet.subnet).collect(),
             internal: network.internal,
+            egress: options.egress,
             masquerade: options.masquerade,
             source_v4: options.host_ipv4.map(IpAddr::from),
             source_v6: options.host_ipv6.map(IpAddr::from),

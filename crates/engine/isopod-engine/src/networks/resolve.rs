@@ -10,8 +10,8 @@ use crate::background::blocking;
 use crate::container_store::{Container, Record, split_link};
 use crate::error::Result;
 use isopod_base::lock;
-use isopod_network::Namespace;
 use isopod_network::dns::{ADDRESS, HeldSockets, Names, Sockets, Upstream, hold_sockets};
+use isopod_network::{EGRESS_OPTION, Namespace};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
@@ -185,7 +185,11 @@ impl Upstream for View {
         // A query from the host's namespace could carry data out of an internal network. Networks
         // that cannot be looked up count as closed too.
         let joined = service.joined(&record.networks).unwrap_or_default();
-        let is_closed = joined.iter().all(|it| it.network.internal || it.network.is_detached());
+        let is_closed = joined.iter().all(|it| {
+            it.network.internal
+                || it.network.is_detached()
+                || it.network.options.contains_key(EGRESS_OPTION)
+        });
         if !self.is_asked_from_container && is_closed {
             return Vec::new();
         }

@@ -237,6 +237,7 @@ mod tests {
             bridge: bridge.into(),
             subnets: vec!["172.17.0.0/16".parse().unwrap()],
             internal,
+            egress: None,
             masquerade: true,
             source_v4: None,
             source_v6: None,

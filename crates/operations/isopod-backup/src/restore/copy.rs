@@ -114,6 +114,11 @@ impl Renaming<'_> {
             self.rewrite_networking(container, &networks);
             self.rewrite_container(container, &names, &places)?;
         }
+        if !self.is_online {
+            let mut labels = BTreeMap::new();
+            self.relabel(&mut labels);
+            super::reach::open_on_engine(&mut manifest, &labels)?;
+        }
         for file in &mut manifest.copied_files {
             file.container = self.rename(&file.container, '-');
         }

@@ -19,6 +19,7 @@ mod namespaces;
 mod objects;
 mod passwords;
 mod plan;
+mod reach;
 mod release;
 pub(crate) mod rollback;
 mod secrets;

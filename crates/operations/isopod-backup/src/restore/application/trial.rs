@@ -26,7 +26,7 @@ use crate::engine::{Engine, TRIAL_LABEL};
 use crate::hooks::COMMAND_KEY;
 use crate::manifest::Outcome;
 use crate::output::warn;
-use crate::restore::{Session, objects};
+use crate::restore::{Session, objects, reach};
 
 /// The file of a trial's directory that names the server's data directory.
 const CLUSTER_FILE: &str = "cluster";
@@ -147,7 +147,10 @@ fn start(
     let controllers = saved
         .own_objects()
         .filter(|it| workloads::is_controller(it) && services.contains(it.name()));
-    let pods = controllers.map(|it| isolation.pod(it)).collect::<Result<Vec<_>>>()?;
+    let mut pods = controllers.map(|it| isolation.pod(it)).collect::<Result<Vec<_>>>()?;
+    for pod in &mut pods {
+        workloads::create(cluster, reach::open_for_pod(pod)?.as_slice())?;
+    }
     for (service, dump) in transfers::loads(saved)? {
         if !services.contains(&service) {
             warn(format!(

@@ -1,0 +1,53 @@
+# shellcheck shell=bash
+# A preview and a trial reach the destinations that their file names, and no other.
+# shellcheck disable=SC1091
+. "${BASH_SOURCE[0]%/*}/server.sh"
+
+# The outside is the far end of the uplink, with two servers that log their clients.
+ip netns add outside
+ip link set far netns outside
+ip -n outside address add 192.0.2.2/24 dev far
+ip -n outside link set far up
+for port in 81 82; do
+    ip netns exec outside busybox httpd -f -vv -p $port -h /etc 2>/run/outside-$port.log &
+done
+echo '192.0.2.2 api.test' >>/etc/hosts
+
+mkdir laptop && cd laptop || exit
+git init -q -b main
+cat >compose.yaml <<'YAML'
+services:
+  web:
+    image: demo
+    stop_grace_period: 0s
+    restart: always
+    labels: {isopod.io/copy-may-reach: "api.test:81"}
+    # It is healthy once it has tried the port that is closed to a copy, and has reached the open one.
+    command: sh -c 'until timeout 2 wget -qO- 192.0.2.2:82/hosts; wget -qO- $$HOST:81/hosts; do sleep 0.2; done; touch /ready; sleep 9999'
+    environment: {HOST: "${HOST}"}
+    healthcheck: {test: test -e /ready, interval: 500ms, retries: 600}
+YAML
+git add -A && git commit -qm first
+requests() { grep -c url: "/run/outside-$1.log" || :; }
+
+# Production asks its name server, of which there is none here, and so gets the address.
+isopod deploy init shop "${place[@]}"
+echo 192.0.2.2 | isopod env set "${place[@]}" -p shop HOST
+echo api.test | isopod env set "${place[@]}" -p shop --previews HOST
+git push "$HOME/shop.git" main
+closed=$(requests 82)
+[ "$closed" -gt 0 ]
+
+open=$(requests 81)
+git push "$HOME/shop.git" main:fix
+[ "$(requests 81)" -gt "$open" ]
+is "$closed" requests 82
+sed -i 's/api.test:81/api.test/' compose.yaml && git commit -qam broken
+fails 'expected HOST:PORT' git push "$HOME/shop.git" main:fix
+git push "$HOME/shop.git" :fix
+
+open=$(requests 81)
+isopod backup
+isopod backup verify shop
+[ "$(requests 81)" -gt "$open" ]
+is "$closed" requests 82
