@@ -62,29 +62,46 @@ use_kubernetes() {
     export PATH="$programs:$PATH"
 }
 
-# use_current_dockerd: unpacked from Debian's suite forky. It runs on the host's C library and runc.
-# apt gets lists of its own for this, so the host never sees that suite's packages.
+# unpack_forky DIRECTORY PACKAGE...: unpacks packages of Debian's suite forky, and marks the directory
+# as complete. apt gets lists of its own for this, so the host never sees that suite's packages.
+unpack_forky() (
+    set -e
+    directory=$1
+    shift
+    rm -rf "$directory"
+    mkdir -p "$directory/apt/lists/partial" "$directory/apt/none"
+    cd "$directory/apt"
+    # shellcheck disable=SC2016
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror forky main" >sources.list
+    for step in update "download $*"; do
+        # shellcheck disable=SC2086
+        apt-get -qq -o APT::Sandbox::User=root -o Dir::Cache="$PWD" \
+            -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts="$PWD/none" \
+            -o Dir::State::Lists="$PWD/lists" -o Dir::State::status=/dev/null $step
+    done
+    for package in *.deb; do
+        dpkg-deb -x "$package" "$directory"
+    done
+    rm -rf "$directory/apt"
+    touch "$directory/.complete"
+)
+
+# use_sudo_rs: Ubuntu's default sudo, with the newer C library that it needs. A test lays both over its
+# own /usr.
+use_sudo_rs() {
+    export ISOPOD_SUDO_RS_ROOT="$target/sudo-rs"
+    [ ! -e "$ISOPOD_SUDO_RS_ROOT/.complete" ] || return 0
+    note "unpacking: sudo-rs of Debian forky"
+    unpack_forky "$ISOPOD_SUDO_RS_ROOT" sudo-rs libc6
+}
+
+# use_current_dockerd: that of Debian forky. It runs on the host's C library and runc.
 use_current_dockerd() {
     dockerd=$target/dockerd
     if [ ! -e "$dockerd/.complete" ] || [ ! -d "$dockerd/usr/libexec/docker/cli-plugins" ]; then
         note "installing: dockerd, containerd and buildx of Debian forky"
-        rm -rf "$dockerd"
-        mkdir -p "$dockerd/apt/lists/partial" "$dockerd/apt/none"
-        # shellcheck disable=SC2016
-        mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
-        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror forky main" \
-            >"$dockerd/apt/sources.list"
-        for step in update 'download docker.io docker-buildx containerd tini-static'; do
-            # shellcheck disable=SC2086
-            (cd "$dockerd/apt" && apt-get -qq -o APT::Sandbox::User=root -o Dir::Cache="$PWD" \
-                -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts="$PWD/none" \
-                -o Dir::State::Lists="$PWD/lists" -o Dir::State::status=/dev/null $step)
-        done
-        for package in "$dockerd"/apt/*.deb; do
-            dpkg-deb -x "$package" "$dockerd"
-        done
-        rm -rf "$dockerd/apt"
-        touch "$dockerd/.complete"
+        unpack_forky "$dockerd" docker.io docker-buildx containerd tini-static
     fi
     export PATH="$dockerd/usr/sbin:$dockerd/usr/bin:$PATH"
 }

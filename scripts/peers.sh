@@ -7,6 +7,7 @@ as_root env VAGRANT_HOME="$target/vagrant-home" VAGRANT_CHECKPOINT_DISABLE=1 vag
 use_conda_peers
 use_kubernetes
 use_current_dockerd
+use_sudo_rs
 
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"

@@ -133,6 +133,26 @@ fn deleted_and_replaced_data_comes_back_from_the_trash() {
 }
 
 #[test]
+fn deleted_and_replaced_data_comes_back_from_a_clusters_trash() {
+    run("cluster-trash");
+}
+
+#[test]
+fn a_copy_on_an_engine_reaches_only_its_named_destinations() {
+    run_with("reach", &[("RUNTIME", "engine")]);
+}
+
+#[test]
+fn a_copy_on_a_cluster_reaches_only_its_named_destinations() {
+    run_with("reach", &[("RUNTIME", "cluster")]);
+}
+
+#[test]
+fn a_careless_team_harms_no_engine_without_consent() {
+    run_with("consents", &[("RUNTIME", "engine"), ("SEEDS", "0 2")]);
+}
+
+#[test]
 fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
     run("checkpoints");
 }
@@ -212,7 +232,38 @@ fn the_small_client_runs_an_application_on_a_cluster() {
     run_small_client("cluster");
 }
 
+mod peers {
+    #[test]
+    fn a_limited_key_keeps_its_limit_under_sudo_rs() {
+        let Ok(root) = std::env::var("ISOPOD_SUDO_RS_ROOT") else {
+            return isopod_testkit::skip(
+                "sudo-rs",
+                "needs ISOPOD_SUDO_RS_ROOT: run scripts/test --peers",
+            );
+        };
+        super::run_with("sudo-rs", &[("SUDO_RS_ROOT", &root)]);
+    }
+}
+
 mod long {
+    /// Each host plays a few, so that it ends within a script's time.
+    fn play_thirty_histories(runtime: &str) {
+        for first in (0..30).step_by(5) {
+            let seeds = format!("{first} {}", first + 5);
+            super::run_with("consents", &[("RUNTIME", runtime), ("SEEDS", &seeds)]);
+        }
+    }
+
+    #[test]
+    fn thirty_careless_histories_harm_no_engine_without_consent() {
+        play_thirty_histories("engine");
+    }
+
+    #[test]
+    fn thirty_careless_histories_harm_no_cluster_without_consent() {
+        play_thirty_histories("cluster");
+    }
+
     /// The step `build/clients` of `scripts/long.sh` makes the program.
     #[test]
     fn the_small_client_for_windows_runs_an_application_under_wine() {

@@ -49,11 +49,13 @@ enum Stray {
     NoEnvFile,
 }
 
-/// What `down` has put into the trash.
+/// An application in the trash, or in a backup.
+#[derive(Clone)]
 struct Entry {
     application: &'static str,
     fake: Fake,
     data: BTreeSet<String>,
+    deployed: Up,
 }
 
 struct Server {
@@ -67,7 +69,8 @@ struct Server {
     data: BTreeSet<String>,
     /// The data that each application has run on, and has not given up.
     owned: BTreeMap<&'static str, BTreeSet<String>>,
-    trash: Option<(Entry, Option<Up>)>,
+    trash: Option<Entry>,
+    backup: Option<Entry>,
     /// The classes of the consents that have turned out to be needed.
     needed: BTreeSet<String>,
 }
@@ -143,6 +146,7 @@ impl Server {
             data: BTreeSet::new(),
             owned: BTreeMap::new(),
             trash: None,
+            backup: None,
             needed: BTreeSet::new(),
         }
     }
@@ -185,10 +189,12 @@ impl Server {
 
     fn step(&mut self, context: &str) {
         let application = self.random.pick(&["shop", "shop", "shop", "staging"]);
-        match self.random.below(10) {
+        match self.random.below(12) {
             0 => self.down(application, false, context),
             1 => self.down(application, true, context),
             2 => self.undelete(context),
+            3 => self.backup = self.save(application),
+            4 => self.restore(),
             _ => {
                 let up = self.draw(application);
                 self.up(up, &format!("{context}: {up:?}"));
@@ -377,22 +383,36 @@ impl Server {
             self.data.remove(source);
             self.expect(&consents, &format!("delete:{}", subject(source)), context);
         }
-        self.trash = Some((
-            Entry { application, fake: fake.clone(), data: deleted },
-            self.deployed.get(application).copied(),
-        ));
+        self.trash = self.save(application).map(|entry| Entry { data: deleted, ..entry });
         fake.containers.clear();
         history::expire_all(&mut fake.record);
         self.applications.insert(application, fake);
     }
 
+    /// Returns an application that runs, with its data.
+    fn save(&self, application: &'static str) -> Option<Entry> {
+        let fake = Some(self.fake(application)).filter(|it| !it.containers.is_empty())?;
+        let data = storages(&fake).into_iter().collect();
+        Some(Entry { application, fake, data, deployed: self.deployed[application] })
+    }
+
+    /// Reports whether another application runs on an entry's data. The engine then refuses its return.
+    fn is_in_use(&self, Entry { application, fake, .. }: &Entry) -> bool {
+        let mut others = self.applications.iter().filter(|(name, _)| *name != application);
+        others.any(|(_, other)| storages(other).iter().any(|it| storages(fake).contains(it)))
+    }
+
+    /// Returns to the backup. Later commands are reviewed against its record.
+    fn restore(&mut self) {
+        let Some(entry) = self.backup.clone().filter(|it| !self.is_in_use(it)) else { return };
+        self.trash = self.save(entry.application);
+        self.data.extend(entry.data.iter().cloned());
+        self.start(entry);
+    }
+
     fn undelete(&mut self, context: &str) {
-        let Some((Entry { application, fake, data }, deployed)) = self.trash.take() else { return };
-        // The engine refuses while another application runs on the data.
-        let mut others = self.applications.iter().filter(|(name, _)| **name != application);
-        if others.any(|(_, other)| storages(other).iter().any(|it| storages(&fake).contains(it))) {
-            return;
-        }
+        let Some(entry) = self.trash.take().filter(|it| !self.is_in_use(it)) else { return };
+        let (application, data) = (entry.application, &entry.data);
         let replaced =
             Vec::from_iter(data.intersection(&self.data).map(|it| subject(it).to_owned()));
         let has_containers = !self.fake(application).containers.is_empty();
@@ -403,16 +423,20 @@ impl Server {
 
         for source in data {
             if !self.data.insert(source.clone()) {
-                self.expect(&consents, &format!("delete:{}", subject(&source)), context);
+                self.expect(&consents, &format!("delete:{}", subject(source)), context);
             }
         }
+        self.start(entry);
+    }
+
+    fn start(&mut self, Entry { application, fake, deployed, .. }: Entry) {
         let current = &fake.record.current_release().unwrap().services;
         let used = fake.containers.iter().filter(|(name, _)| current.contains_key(*name));
         self.owned.insert(
             application,
             used.filter_map(|(_, it)| it.definition.storage.clone()).collect(),
         );
-        self.deployed.extend(deployed.map(|up| (application, up)));
+        self.deployed.insert(application, deployed);
         self.applications.insert(application, fake);
     }
 }
@@ -436,8 +460,13 @@ fn no_history_does_harm_without_a_consent_that_names_it() {
 }
 
 mod long {
+    /// Most of a history's time goes into loading its compose files, which an unoptimised build does slowly.
     #[test]
     fn ten_thousand_histories_do_no_harm_without_consent() {
-        super::play(0..10_000);
+        std::thread::scope(|scope| {
+            for first in (0..10_000).step_by(2500) {
+                scope.spawn(move || super::play(first..first + 2500));
+            }
+        });
     }
 }
