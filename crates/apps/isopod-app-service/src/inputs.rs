@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Application, Loss, Source};
+use isopod_app::{Application, Loss, Release, Source};
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::load_source;
 use isopod_transaction::review::{Inputs, ValueSource};
@@ -20,7 +20,8 @@ pub fn consent(losses: BTreeSet<Loss>, accepted: &BTreeSet<String>) -> Result<()
 }
 
 /// Returns the ID of the source that stands for the release which runs. After `up SERVICE` there are
-/// several, and it is that of most services.
+/// several, and it is that of most services. Among equals it is the newest, since the other may be that
+/// of a service which the files have dropped.
 #[must_use]
 pub fn prevailing_source_id(application: &Application) -> Option<&str> {
     let services = application.current_release()?.services.values();
@@ -28,7 +29,12 @@ pub fn prevailing_source_id(application: &Application) -> Option<&str> {
     for service in services.filter(|it| !it.source_id.is_empty()) {
         *counts.entry(&service.source_id).or_default() += 1;
     }
-    counts.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id)
+
+    let first_release = |id: &str| {
+        let has_it = |release: &Release| release.services.values().any(|it| it.source_id == id);
+        application.releases.iter().position(has_it)
+    };
+    counts.into_iter().max_by_key(|(id, count)| (*count, first_release(id))).map(|(id, _)| id)
 }
 
 /// Returns the inputs of the source that runs, if those are known, and the inputs of a new one.
@@ -119,7 +125,23 @@ fn used_variables(text: &str) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use isopod_app::ServiceSummary;
+
     use super::*;
+
+    #[test]
+    fn an_orphans_source_does_not_stand_for_the_release() {
+        let release = |number, ids: &[&str]| {
+            let summary = |id: &str| ServiceSummary { source_id: id.into(), ..Default::default() };
+            let services = ids.iter().map(|id| (id.to_string(), summary(id))).collect();
+            Release { number, services, ..Release::default() }
+        };
+        for [old, new] in [["a", "b"], ["b", "a"]] {
+            let releases = vec![release(1, &[old]), release(2, &[old, new])];
+            let application = Application { releases, current: Some(2), ..Application::new("shop") };
+            assert_eq!(prevailing_source_id(&application), Some(new));
+        }
+    }
 
     #[test]
     fn a_variable_is_used_by_interpolation_or_without_a_value() {

@@ -17,7 +17,7 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{PersistentVolumeClaim, Secret};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::document::{self, Slot};
 use super::volumes::Deployed;
@@ -249,8 +249,9 @@ async fn list_stores(client: &Client, query: &Query) -> Result<Vec<Value>> {
     let mut stores = Vec::new();
     for resource in STORES {
         for mut object in client.list(&resource, query).await? {
-            let old = &object["metadata"];
-            object["metadata"] = json!({"name": old["name"], "labels": old["labels"], "annotations": old["annotations"]});
+            let lasting = ["name", "labels", "annotations"];
+            object["metadata"] =
+                Value::from_iter(lasting.map(|key| (key, object["metadata"][key].clone())));
             object["apiVersion"] = "v1".into();
             object["kind"] = resource.kind.to_string().into();
             stores.push(object);

@@ -1,7 +1,6 @@
 # shellcheck shell=bash
 # On a cluster too, what `down` deletes and `restore` replaces comes back with its release and variables.
 RUNTIME=cluster
-# shellcheck disable=SC1091
 . "${BASH_SOURCE[0]%/*}/server.sh"
 isopod tag demo postgres
 
@@ -30,7 +29,7 @@ up() { remote up --cluster "$@"; }
 down() { remote down --cluster --accept stop "$@"; }
 
 echo first-key | isopod env set --cluster -p shop KEY
-up
+up --wait
 write one
 
 # Two databases get neither one volume nor one path.
@@ -62,7 +61,7 @@ is 'one one page first-key' state
 down --volumes --accept delete:rows
 deleted=$(newest)
 echo other >pages/index
-up
+up --wait
 is '' inside 'ls /rows'
 write two
 fails '--accept delete:rows' isopod trash restore "$deleted"

@@ -55,7 +55,9 @@ class State:
 
 def run(*words: str, cwd: Path | str = "/", **variables: str) -> subprocess.CompletedProcess[str]:
     environment = os.environ | variables
-    return subprocess.run(words, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    return subprocess.run(
+        words, check=False, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True
+    )
 
 
 def must(*words: str, cwd: Path | str = "/") -> str:

@@ -1,6 +1,5 @@
 # shellcheck shell=bash
 # A preview and a trial reach the destinations that their file names, and no other.
-# shellcheck disable=SC1091
 . "${BASH_SOURCE[0]%/*}/server.sh"
 
 # The outside is the far end of the uplink, with two servers that log their clients.

@@ -14,7 +14,6 @@ if [ "$RUNTIME" = cluster ]; then
     isopod server --node-name node --node-ip 192.0.2.1 --disable metrics-server \
         --kubelet-arg 'eviction-hard=nodefs.available<1Mi' --kubelet-arg image-gc-high-threshold=100 2>>/run/server.log &
     await isopod kubectl wait --for=condition=Ready node/node
-    # shellcheck disable=SC2034
     place=(--cluster)
 fi
 

@@ -24,7 +24,7 @@ mkdir shop && cd shop || exit
 git init -q -b main
 echo 'services: {web: {image: demo, init: true, command: sleep 9999, healthcheck: {test: "true", interval: 300ms}}}' >compose.yaml
 git add -A && git commit -qm first
-send() { tar -c compose.yaml | ssh server "isopod up -p ${1:-shop} -"; }
+send() { tar -c compose.yaml | ssh server "isopod up -p $1 -"; }
 ssh server 'isopod deploy init shop'
 echo 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA ci' |
     ssh server 'isopod deploy allow shop'
@@ -33,15 +33,15 @@ echo 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
 export LIMITED=1
 git push server:shop main
 is running isopod inspect -f '{{.State.Status}}' shop-web-1
-send
+send shop
 fails 'only deploys shop' send other
 fails 'only deploys shop' ssh server 'isopod ps'
 
 sed -i 's/init: true/privileged: true/' compose.yaml && git commit -qam privileged
-fails 'a limited key may not use it' send
+fails 'a limited key may not use it' send shop
 fails 'a limited key may not use it' git push server:shop main
 is false isopod inspect -f '{{.HostConfig.Privileged}}' shop-web-1
 
 # The account itself has no limit.
-LIMITED='' send
+LIMITED='' send shop
 is true isopod inspect -f '{{.HostConfig.Privileged}}' shop-web-1
