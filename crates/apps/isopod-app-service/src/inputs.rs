@@ -138,7 +138,8 @@ mod tests {
         };
         for [old, new] in [["a", "b"], ["b", "a"]] {
             let releases = vec![release(1, &[old]), release(2, &[old, new])];
-            let application = Application { releases, current: Some(2), ..Application::new("shop") };
+            let application =
+                Application { releases, current: Some(2), ..Application::new("shop") };
             assert_eq!(prevailing_source_id(&application), Some(new));
         }
     }

@@ -6,6 +6,9 @@ install -m 4755 /usr/bin/sudo-rs /usr/bin/sudo
 install "$PROGRAM" /usr/bin/isopod
 [[ $(sudo --version 2>&1) == sudo-rs* ]]
 
+# A push keeps its files in the home of root, which must be this host's own.
+mkdir /var/lib/root
+sed -i 's|:/root:|:/var/lib/root:|' /etc/passwd
 useradd --no-log-init --uid 4242 --create-home --home-dir /var/lib/me me
 echo 'me ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers
 cat >/run/bin/ssh <<'SCRIPT'
