@@ -20,6 +20,7 @@ mod objects;
 pub(crate) mod operation;
 mod passwords;
 mod plan;
+mod reach;
 mod release;
 pub(crate) mod rollback;
 mod secrets;
