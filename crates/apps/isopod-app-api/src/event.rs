@@ -16,6 +16,9 @@ pub struct Operation {
     pub application: String,
     /// Its sender, its command, and the time at which it was accepted.
     pub author: Author,
+    /// Whether it only plans the change.
+    #[serde(default)]
+    pub is_dry_run: bool,
     /// Its result, once it has ended.
     pub verdict: Option<Verdict>,
 }

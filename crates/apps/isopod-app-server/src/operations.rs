@@ -34,6 +34,8 @@ pub(crate) struct Header {
     /// Whether it waits for earlier operations, and later ones for it.
     is_queued: bool,
     is_release: bool,
+    #[serde(default)]
+    pub(crate) is_dry_run: bool,
     /// The operations that it waits for, the oldest first.
     pub(crate) after: Vec<String>,
 }

@@ -131,6 +131,7 @@ impl Queue {
             request_digest,
             is_queued,
             is_release: request.change.is_release() && !request.is_dry_run,
+            is_dry_run: request.is_dry_run,
             after: after.map(|(stored, _)| stored.id.clone()).collect(),
         };
         stored.create(&header, body).context("cannot store the operation")?;

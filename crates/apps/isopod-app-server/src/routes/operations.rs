@@ -156,12 +156,13 @@ fn find(queue: &Queue, id: &str) -> Answer<(Stored, Header)> {
 
 fn describe(
     stored: &Stored,
-    Header { application, author, .. }: Header,
+    Header { application, author, is_dry_run, .. }: Header,
 ) -> Answer<Json<Operation>> {
     Ok(Json(Operation {
         id: stored.id.clone(),
         application,
         author,
+        is_dry_run,
         verdict: events::verdict(stored)?,
     }))
 }

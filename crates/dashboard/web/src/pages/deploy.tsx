@@ -181,7 +181,7 @@ function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] })
 
   const before = !revisions && isDeployed ? deployed.text : last.text;
   const reviewed = review.result;
-  const hasActivity = draft.format === "compose" && (revisions || isDeployed) && !review.isRunning;
+  const hasActivity = draft.format === "compose" && (revisions || isDeployed);
   return (
     <>
       <Card title={revisions ? "Definition" : "New application"}>

@@ -11,7 +11,8 @@ import { Notice } from "../../components/states";
 import { formatAge } from "../../format";
 
 export function Activity({ project }: { project: ProjectName }) {
-  const running = useLive(operations(project)).data?.filter(({ verdict }) => !verdict) ?? [];
+  const all = useLive(operations(project)).data ?? [];
+  const running = all.filter(({ verdict, is_dry_run }) => !verdict && !is_dry_run);
   return (
     <>
       {running.map((operation) => (
