@@ -55,6 +55,13 @@ cp -RT crates/testkit/isopod-cluster-suite/pods/cri-recorder "$operators/cri-rec
 CGO_ENABLED=0 go -C "$operators/cri-recorder" build -mod=mod -o "$operators/bin/" .
 export PATH="$PATH:$operators/bin:$operators/venv/bin"
 
+# Two major versions of PostgreSQL, for the upgrade from one to the other.
+export ISOPOD_POSTGRESQL="$target/postgresql"
+for major in 16 18; do
+    [ -e "$ISOPOD_POSTGRESQL/$major/bin/postgres" ] ||
+        micromamba create --yes --quiet --prefix "$ISOPOD_POSTGRESQL/$major" --channel conda-forge "postgresql=$major"
+done
+
 # CloudNativePG, for the cluster suite's postgresql.txt.
 export CNPG="$target/cnpg"
 if [ ! -e "$CNPG/cnpg-1.30.0.yaml" ]; then

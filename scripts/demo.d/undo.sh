@@ -1,4 +1,5 @@
 # Sourced by scripts/demo: a migration deletes a shop's orders, and one command brings them back.
+# A rehearsal then catches the next bad one.
 # Nothing is set up for that. The laptop and the server are simulated, and the database is SQLite.
 # shellcheck disable=SC1091,SC2016,SC2154 # scripts/demo sets $target and $isopod.
 
@@ -69,3 +70,9 @@ show sql 'SELECT item FROM orders'
 say "4. The history shows it, and the data that it has replaced is kept too"
 show isopod releases --host ssh://root@server
 show isopod checkpoints --host ssh://root@server
+
+say "5. The next migration works on an empty table, and a rehearsal tries it on the real orders"
+migration 'ALTER TABLE orders ADD price; CREATE UNIQUE INDEX prices ON orders (ifnull(price, 0))'
+! show isopod up --host ssh://root@server --rehearse || fail "the rehearsal has passed"
+show sql .schema
+[ "$(sql .schema)" = 'CREATE TABLE orders (item);' ] || fail "the migration has touched production"

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::upload::Up;
-use crate::{CheckpointId, TakeCheckpoint};
+use crate::{CheckpointId, CreateFork, TakeCheckpoint};
 
 /// A change of one application.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -94,6 +94,8 @@ pub enum Change {
     Undelete(TrashId),
     /// Deletes an entry of the trash for good.
     Erase(TrashId),
+    /// Starts a copy from a checkpoint, cut off from the outside. Its name is the output.
+    Fork(CreateFork),
     /// Takes a checkpoint of the data.
     TakeCheckpoint(TakeCheckpoint),
     /// Deletes a checkpoint for good.
@@ -269,7 +271,7 @@ impl Request {
 
 impl Change {
     /// The names of the kinds.
-    pub const KINDS: [&str; 15] = [
+    pub const KINDS: [&str; 16] = [
         "up",
         "deploy",
         "rollback",
@@ -282,6 +284,7 @@ impl Change {
         "run_job",
         "undelete",
         "erase",
+        "fork",
         "take_checkpoint",
         "erase_checkpoint",
         "cancel",
@@ -303,6 +306,7 @@ impl Change {
             Self::RunJob(_) => "jobs run",
             Self::Undelete(_) => "trash restore",
             Self::Erase(_) => "trash erase",
+            Self::Fork(_) => "fork",
             Self::TakeCheckpoint(_) | Self::EraseCheckpoint(_) => "checkpoints",
         }
     }
@@ -323,6 +327,7 @@ impl Change {
             | Self::RunJob(_)
             | Self::Undelete(_)
             | Self::Erase(_)
+            | Self::Fork(_)
             | Self::TakeCheckpoint(_)
             | Self::EraseCheckpoint(_)
             | Self::Cancel => &[],

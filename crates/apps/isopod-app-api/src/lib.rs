@@ -16,6 +16,7 @@ mod caller;
 mod change;
 mod checkpoint;
 mod event;
+mod fork;
 mod problem;
 mod reads;
 pub mod upload;
@@ -27,6 +28,7 @@ pub use change::{
 };
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
+pub use fork::CreateFork;
 pub use problem::{Code, Problem};
 pub use reads::{
     App, AppList, AppSummary, Info, Limits, Output, TrashEntry, TrashList, VariableSummary,

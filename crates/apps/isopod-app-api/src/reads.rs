@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Application, Author, Commit, NamedFiles, Outcome, Place, Release, parent_of};
+use isopod_app::{
+    Application, Author, Commit, Fork, NamedFiles, Outcome, Place, Release, parent_of,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -50,8 +52,11 @@ pub struct AppList {
 pub struct AppSummary {
     /// Its name.
     pub name: String,
-    /// The application of which it is a preview.
+    /// The application of which it is a preview or a fork.
     pub preview_of: Option<String>,
+    /// The instant of its data and its expiry, if it is a fork.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Fork>,
     /// The place where it runs.
     pub place: Place,
     /// The release that runs. The other fields describe it.
@@ -150,6 +155,7 @@ impl From<&Application> for AppSummary {
         Self {
             name: application.name.clone(),
             preview_of: parent_of(&application.name).map(str::to_owned),
+            fork: application.fork.clone(),
             place: application.place.clone(),
             release: current.map(|release| release.number),
             outcome: current.map(|release| release.outcome),

@@ -87,6 +87,9 @@ pub struct Up {
     pub remove_orphans: Option<bool>,
     /// Whether the application is saved in the server's backup repository first.
     pub backup: bool,
+    /// Whether the release runs on a fork first. The default is the project's `x-isopod.rehearse`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rehearse: Option<bool>,
     /// The CA that the proxy gets certificates from. Naming it accepts its terms.
     pub acme_server: Option<String>,
     /// The contact address of the account there.

@@ -58,6 +58,7 @@ pub const COMMANDS: &[&Command] = &[
     &rollback::ROLLBACK,
     &plain::RELEASES,
     &plain::CHECKPOINTS,
+    &plain::FORK,
     &plain::APPS,
     &plain::TRASH_LIST,
     &plain::TRASH_RESTORE,

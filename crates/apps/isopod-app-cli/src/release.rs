@@ -9,7 +9,7 @@ use isopod_app_checkout::{Lineage, has_tracked_files};
 use isopod_app_commands::flags::{lookup, wait_timeout_s};
 use isopod_app_commands::named_files;
 use isopod_client::Endpoint;
-use isopod_client::api::apps::{Commit, NamedFiles, Operation, Options, Submission};
+use isopod_client::api::apps::{Commit, NamedFiles, Operation, Options, Rehearsal, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
 use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes, data};
 use isopod_docker_cli::args::Parsed;
@@ -97,6 +97,10 @@ impl<'a> Draft<'a> {
             recreate_dependencies: flags.on("always-recreate-deps"),
             renew_volumes: executor.renew_volumes,
             backup: flags.on("backup"),
+            rehearsal: match flags.given("rehearse") {
+                true => flags.on("rehearse").then_some(Rehearsal::ByFlag),
+                false => project.is_rehearsed()?.then_some(Rehearsal::ByFile),
+            },
             wait_timeout_s: wait_timeout_s(flags),
             stop_timeout_s: flags.int("timeout"),
             ..Options::default()

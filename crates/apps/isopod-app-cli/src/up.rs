@@ -11,7 +11,7 @@ use isopod_app_checkout::{Provenance, Upload};
 use isopod_app_cluster::UpRequest;
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN,
-    IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING,
+    IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT, PROJECT_WITH_SHORT_FORMS, REHEARSE, TIMEOUT, WAITING,
     is_cluster_requested, lookup, parse_scale,
 };
 use isopod_app_commands::lifecycle;
@@ -84,6 +84,7 @@ static UP_TABLES: &[&[Flag]] = &[
     git::FLAGS,
     install::FLAGS,
     BACKUP,
+    REHEARSE,
     ACCEPT,
     CLUSTER_WITH_SHORT_FORMS,
     CLUSTER_UP,
@@ -450,7 +451,7 @@ async fn run_on_engine(
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.
-    check_backup(&flags, is_owned, is_release && !is_attached)?;
+    check_safeguards(&flags, is_owned, is_release && !is_attached)?;
     routes::check(project)?;
     match draft.as_ref().filter(|_| is_release) {
         Some(draft) => draft.check().await?,
@@ -526,16 +527,16 @@ async fn run_on_engine(
     Ok(0)
 }
 
-/// Fails if `--backup` is given to an `up` that the engine does not run.
-fn check_backup(flags: &Parsed, is_owned: bool, is_transaction: bool) -> Result<()> {
-    if flags.on("backup") {
+/// Fails if `--backup` or `--rehearse` is given to an `up` that the engine does not run.
+fn check_safeguards(flags: &Parsed, is_owned: bool, is_transaction: bool) -> Result<()> {
+    for flag in ["backup", "rehearse"].into_iter().filter(|flag| flags.on(flag)) {
         ensure!(
             is_owned,
-            "--backup needs an engine that keeps releases, and this one or its socket does not"
+            "--{flag} needs an engine that keeps releases, and this one or its socket does not"
         );
         ensure!(
             is_transaction,
-            "--backup needs `isopod up` with -d or --wait, which the engine runs"
+            "--{flag} needs `isopod up` with -d or --wait, which the engine runs"
         );
     }
     Ok(())

@@ -90,6 +90,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
         no_deps,
         remove_orphans,
         backup,
+        rehearse,
         acme_server,
         acme_email,
         leave_data,
@@ -122,6 +123,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
 
     for (name, value) in [
         ("build", build),
+        ("rehearse", rehearse),
         ("remove-orphans", remove_orphans),
         ("cluster", cluster),
         ("existing", existing),

@@ -4,6 +4,7 @@ use anyhow::Result;
 use isopod_app::Place;
 use isopod_app_api::{AppList, AppSummary};
 use isopod_base::times::Timestamp;
+use isopod_base::units::human_duration;
 use isopod_command::output::{ago, ellipsis, print_json};
 use isopod_command::{Operands, Parsed};
 
@@ -18,7 +19,7 @@ const COMMIT_WIDTH: usize = 50;
 pub const APPS: Description = Description {
     names: &["apps"],
     usage: "[OPTIONS]",
-    summary: "List the applications of a server or a cluster, with their previews",
+    summary: "List the applications of a server or a cluster, with their previews and forks",
     details: "It shows the outcome of each one's release. `status` shows whether it works now.",
     examples: &[("apps --host ssh://me@server", "List what is deployed on a server")],
     flags: &[HOST, OUTPUT, CLUSTER],
@@ -55,6 +56,9 @@ fn row(app: &AppSummary) -> [String; 6] {
         (Some(_), _) if app.late_failure.is_some() => "failed later".to_owned(),
         (Some(outcome), _) => outcome.to_string(),
     };
+    let expires = app.fork.as_ref().and_then(|fork| Timestamp::parse(&fork.expires).ok());
+    let left = expires.map(|time| human_duration(Timestamp::now().elapsed_at(time)).to_lowercase());
+    let outcome = left.map_or(outcome.clone(), |left| format!("{outcome}, {left} left"));
     let created = app.created.as_deref().and_then(|time| Timestamp::parse(time).ok());
 
     [

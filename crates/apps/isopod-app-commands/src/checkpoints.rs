@@ -66,7 +66,7 @@ fn row(checkpoint: &Checkpoint) -> [String; 7] {
     let Checkpoint { id, application: _, reason, author, release, data, gaps, size_bytes } =
         checkpoint;
     let reason = match reason {
-        CheckpointReason::Release | CheckpointReason::SetAside => {
+        CheckpointReason::Release | CheckpointReason::SetAside | CheckpointReason::Fork => {
             format!("before {}", author.command)
         }
         CheckpointReason::Hourly => "hourly".to_owned(),

@@ -103,6 +103,10 @@ pub static IMAGE_FLAGS: &[Flag] = &[
 pub static BACKUP: &[Flag] =
     &[boolean("backup", ' ', "Save the application on the server before its jobs run")];
 
+/// `up --rehearse`
+pub static REHEARSE: &[Flag] =
+    &[boolean("rehearse", ' ', "Run the release on a fork of the data first")];
+
 /// `--host`, for a command without a project.
 pub static HOST: &[Flag] = &[text("host", 'H', "Engine to connect to, such as ssh://USER@HOST")];
 /// `--output`

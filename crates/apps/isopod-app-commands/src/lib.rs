@@ -11,6 +11,7 @@ pub mod checkpoints;
 pub mod console;
 mod env_file;
 pub mod flags;
+pub mod fork;
 pub mod jobs;
 pub mod lifecycle;
 pub mod named_files;

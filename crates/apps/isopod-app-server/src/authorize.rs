@@ -90,6 +90,8 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
         // Another application may use the same image.
         Change::Down(terms) if terms.images.is_some() => return Level::Admin,
+        // Its maker can read any row of the last week.
+        Change::Fork(_) => return Level::Admin,
         Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Level::Admin,
         Change::Rollback(_)
         | Change::Scale(_)
@@ -134,6 +136,7 @@ fn concerns_site(terms: &Up) -> bool {
         no_deps: _,
         remove_orphans: _,
         backup: _,
+        rehearse: _,
     } = terms;
     let settings = [acme_server, acme_email, registry, storage_class, volume_size];
     settings.iter().any(|setting| setting.is_some()) || *leave_data || *renew_anon_volumes

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use isopod_app::{Variable, VariableChanges, VariableUpdate};
 use isopod_app_api::{
-    Caller, Change, Code, Problem, Request, Role, SetVariables, is_variable_name,
+    Caller, Change, Checkout, Code, Problem, Request, Role, SetVariables, is_variable_name,
 };
 use isopod_base::times::Timestamp;
 use isopod_compose::MAX_SCALE;
@@ -20,7 +20,7 @@ pub use self::cluster::on_cluster;
 pub(crate) use self::engine::on_engine;
 pub use self::engine::without_record;
 use crate::place::{Effect, OnCluster, Search};
-use crate::uploads;
+use crate::{forks, uploads};
 
 /// The lengths of random values, in hexadecimal digits. A password has 128 bits, and needs no
 /// escaping in a URL.
@@ -31,6 +31,7 @@ const PASSWORD_DIGITS: usize = 32;
 pub fn check(request: &Request) -> Result<(), Problem> {
     let invalid = |message: String| Err(Problem::new(Code::Invalid, message));
     check_name(&request.application)?;
+    forks::check_change(request)?;
 
     let (has_dry_run, has_checkout) = match &request.change {
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),
@@ -40,6 +41,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         | Change::RunJob(_)
         | Change::Undelete(_)
         | Change::Erase(_)
+        | Change::Fork(_)
         | Change::TakeCheckpoint(_)
         | Change::EraseCheckpoint(_)
         | Change::Cancel => (false, false),
@@ -53,6 +55,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
 
     match &request.change {
         Change::Up(terms) => return uploads::check_terms(terms),
+        Change::Fork(terms) => return forks::parse(&request.application, terms).map(drop),
         Change::SetVariables(terms) => {
             // The message must not repeat the name, which may be `NAME=SECRET`.
             if !terms.values.keys().chain(&terms.generate).all(|name| is_variable_name(name)) {
@@ -112,6 +115,7 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
         | Change::Stop(_)
         | Change::Restart(_)
         | Change::RunJob(_)
+        | Change::Fork(_)
         | Change::TakeCheckpoint(_)
         | Change::Cancel => Effect::None,
     };
@@ -126,9 +130,14 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
     Ok(found)
 }
 
+/// Returns the request's checkout. That of a fork's sender is production's, whose volumes it may name.
+fn checkout_of(request: &Request) -> Option<&Checkout> {
+    request.checkout.as_ref().filter(|_| !isopod_app::is_fork(&request.application))
+}
+
 /// Returns the project of the request's checkout, or an empty one.
 fn project_of(request: &Request) -> Result<WholeModel> {
-    let Some(checkout) = &request.checkout else { return Ok(WholeModel::default()) };
+    let Some(checkout) = checkout_of(request) else { return Ok(WholeModel::default()) };
     // The parser's message may quote a secret.
     let model = WholeModel::deserialize(&checkout.model).ok();
     model.context("the server does not understand the project: use the same version of isopod")

@@ -19,6 +19,8 @@ use crate::operations::queue::Queue;
 pub const NONE_ON_CLUSTER: &str = "an application on a cluster has no checkpoints: `up --backup` saves its data for `rollback --data`";
 
 const INTERVAL: Duration = Duration::from_secs(60);
+/// A fork must give way before it fills the disk.
+const FORK_INTERVAL: Duration = Duration::from_secs(10);
 /// A killed worker's successor ends its pause at once. This is for one that has no successor.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -29,6 +31,7 @@ pub(crate) async fn attend(queue: Arc<Queue>) -> Infallible {
     tokio::select! {
         never = repeat(INTERVAL, "take the hourly checkpoints", async || take_due(&queue, &mut attempts).await) => never,
         never = repeat(INTERVAL, "thin the checkpoints", async || thin(data_root).await) => never,
+        never = repeat(FORK_INTERVAL, "delete a fork", async || crate::forks::expire(&queue).await) => never,
         never = repeat(PAUSE_CHECK_INTERVAL, "end a pause", async || Ok(checkpoints::end_abandoned_pauses(directories(data_root)).await?)) => never,
     }
 }
@@ -70,22 +73,28 @@ async fn take_due(queue: &Arc<Queue>, attempts: &mut BTreeMap<String, Timestamp>
         tokio::task::spawn_blocking(move || checkpoints::due(directories(&data_root), &known));
 
     for name in due.await?? {
-        let request = Request {
-            scope: Scope { cluster: Some(false), ..Scope::default() },
-            author: "the server".to_owned(),
-            ..Request::new(&name, Change::TakeCheckpoint(TakeCheckpoint { hourly: true }))
-        };
-        attempts.insert(name, Timestamp::now());
-
-        let stored = Stored::at(&queue.root, &isopod_base::id::full())?;
-        let body = serde_json::to_vec(&request)?;
-        if let Some(header) = queue.accept(&stored, &request, &body, Caller::default())? {
-            Arc::clone(queue).attend(stored, header).await;
-        }
+        attempts.insert(name.clone(), Timestamp::now());
+        submit(queue, &name, Change::TakeCheckpoint(TakeCheckpoint { hourly: true })).await?;
     }
     Ok(())
 }
 
-fn directories(data_root: &Path) -> Directories<'_> {
+/// Makes a change on the engine in the server's own name, and waits for its end.
+pub(crate) async fn submit(queue: &Arc<Queue>, name: &str, change: Change) -> Result<()> {
+    let request = Request {
+        scope: Scope { cluster: Some(false), ..Scope::default() },
+        author: "the server".to_owned(),
+        ..Request::new(name, change)
+    };
+
+    let stored = Stored::at(&queue.root, &isopod_base::id::full())?;
+    let body = serde_json::to_vec(&request)?;
+    if let Some(header) = queue.accept(&stored, &request, &body, Caller::default())? {
+        Arc::clone(queue).attend(stored, header).await;
+    }
+    Ok(())
+}
+
+pub(crate) fn directories(data_root: &Path) -> Directories<'_> {
     Directories { data_root, run_directory: ".".as_ref() }
 }

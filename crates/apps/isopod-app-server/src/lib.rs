@@ -12,6 +12,7 @@
 mod authorize;
 pub mod changes;
 pub mod checkpoints;
+mod forks;
 mod operations;
 pub mod place;
 pub mod reads;

@@ -33,6 +33,7 @@ pub mod data;
 mod error;
 mod faults;
 mod finish;
+pub mod fork;
 mod images;
 mod inputs;
 pub mod logins;

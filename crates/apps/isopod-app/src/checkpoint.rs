@@ -7,6 +7,8 @@ use crate::record::Author;
 
 /// The directory of the checkpoints, in an engine's data root.
 pub const CHECKPOINT_DIRECTORY: &str = "checkpoints";
+/// The file that says why the last checkpoint was not taken, in an application's directory.
+pub const CHECKPOINT_MISSED_FILE: &str = "checkpoint-missed.txt";
 
 /// An application's data, release and variables at one instant, kept on its machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -39,6 +41,8 @@ pub enum CheckpointReason {
     Hourly,
     /// `rollback --data` was about to replace the data. It has the only copy of the last writes.
     SetAside,
+    /// A fork or a rehearsal was about to start from it.
+    Fork,
     /// Somebody asked for it.
     #[default]
     #[serde(other)]

@@ -12,6 +12,7 @@
 //! ```
 
 mod checkpoint;
+mod fork;
 mod journal;
 mod loss;
 mod operation;
@@ -23,7 +24,8 @@ mod stamp;
 mod variables;
 pub mod verdict;
 
-pub use checkpoint::{CHECKPOINT_DIRECTORY, Checkpoint, CheckpointReason};
+pub use checkpoint::{CHECKPOINT_DIRECTORY, CHECKPOINT_MISSED_FILE, Checkpoint, CheckpointReason};
+pub use fork::{Fork, REHEARSAL_LABEL, Rehearsal, fork_name, is_fork};
 pub use journal::{
     Action, Baseline, DataReturn, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };

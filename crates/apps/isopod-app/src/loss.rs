@@ -24,6 +24,8 @@ pub enum LossClass {
     Abandon,
     /// Data gets a writer of another application.
     Share,
+    /// A database gets a new major version, for which the application is stopped.
+    Upgrade,
     /// The application is removed.
     Stop,
     /// A port that should be private is open to the network.
@@ -57,7 +59,9 @@ impl LossClass {
     /// Reports whether a consent gives away data, which only an admin may do.
     #[must_use]
     pub fn needs_admin(consent: &str) -> bool {
-        [Self::Delete, Self::Share, Self::OtherProject].iter().any(|class| class.has(consent))
+        [Self::Delete, Self::Share, Self::OtherProject, Self::Upgrade]
+            .iter()
+            .any(|class| class.has(consent))
     }
 
     /// Reports whether a loss's name, or a consent, is of this class.
@@ -73,6 +77,7 @@ impl fmt::Display for LossClass {
             Self::Delete => "delete",
             Self::Abandon => "abandon",
             Self::Share => "share",
+            Self::Upgrade => "upgrade",
             Self::Stop => "stop",
             Self::Expose => "expose",
             Self::Older => "older",

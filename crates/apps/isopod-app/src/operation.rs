@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fork::Rehearsal;
 use crate::record::{Author, Commit, Inventory, Place};
 use crate::source::Source;
 use crate::variables::VariableChanges;
@@ -143,6 +144,9 @@ pub struct Options {
     /// `up --backup`
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
+    /// The wish to run it on a fork first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Rehearsal>,
     /// The ID of the backup to which `rollback --data` returns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<String>,

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::fork::Fork;
 use crate::journal::Transaction;
 use crate::policy::Policy;
 use crate::source::DataPaths;
@@ -56,6 +57,9 @@ pub struct Application {
     /// Whether it was ever deployed from another machine or by a push. See [`Self::is_guarded`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_sent: bool,
+    /// Its origin and its expiry, if it is a fork.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Fork>,
 }
 
 /// Changes of variables that were stored before a rollback. A variable's random revision stands

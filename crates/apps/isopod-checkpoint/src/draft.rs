@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use isopod_app::Checkpoint;
+use isopod_app::{Author, Checkpoint};
 use isopod_base::files::FileError;
+use isopod_base::times::Timestamp;
 use isopod_mirror::Pass;
 use isopod_mirror::snapshot::{Pieces, Snapshot};
+use isopod_transaction::checkpoints::BASE_SUFFIX;
 use serde::Serialize;
 
 use crate::stored::{
@@ -78,10 +80,19 @@ impl Checkpoints {
         })
     }
 
+    /// Erases the copies that [`Draft::keep_progress`] has stored, except the one with the ID `kept`.
+    pub fn erase_bases(&self, application: &str, kept: Option<&str>) -> Result<()> {
+        let mut bases = self.of_application(&format!("{application}{BASE_SUFFIX}"))?;
+        bases.retain(|base| Some(&*base.id) != kept);
+        bases.iter().try_for_each(|base| self.erase(&base.application, &base.id))
+    }
+
     /// Opens an application's newest checkpoint, unless it is damaged: the next must not inherit that.
     fn open_base(&self, application: &str) -> Result<Option<OpenCheckpoint>> {
-        let Some(newest) = self.of_application(application)?.pop() else { return Ok(None) };
-        match self.open(application, &newest.id) {
+        let mut own = self.list()?.checkpoints;
+        own.retain(|it| it.application.trim_end_matches(BASE_SUFFIX) == application);
+        let Some(newest) = own.pop() else { return Ok(None) };
+        match self.open(&newest.application, &newest.id) {
             Ok(base) if base.data.iter().all(|(_, it)| it.is_whole(&base.pieces())) => {
                 Ok(Some(base))
             }
@@ -134,7 +145,10 @@ impl Draft {
     /// Returns the newest checkpoint, if the last pass has found exactly its data.
     #[must_use]
     pub fn equal_base(&self) -> Option<&Checkpoint> {
-        let base = self.base.as_ref().filter(|base| base.data.len() == self.data.len())?;
+        let base = self.base.as_ref().filter(|base| base.application == self.application)?;
+        if base.data.len() != self.data.len() {
+            return None;
+        }
         let mut pairs = base.data.iter().zip(&self.data);
         pairs.all(|(old, new)| old.0 == new.0 && old.1.is_same(&new.1)).then_some(base)
     }
@@ -145,12 +159,38 @@ impl Draft {
     /// # Panics
     /// The last pass was no [`Self::freeze`].
     pub fn commit(
-        mut self,
+        self,
         description: Checkpoint,
         state: &impl Serialize,
         images: BTreeSet<&str>,
     ) -> Result<Checkpoint> {
         assert!(self.is_instant, "a checkpoint is of one instant");
+        let application = self.application.clone();
+        self.finish(Checkpoint { application, ..description }, state, images)
+    }
+
+    /// Stores what it has copied as the base of later drafts, if that is at least `bytes_min`. Returns
+    /// the draft to go on with, whose failure then wastes none of that.
+    pub fn keep_progress(self, bytes_min: u64) -> Result<Self> {
+        if self.written_bytes.load(Ordering::Relaxed) < bytes_min {
+            return Ok(self);
+        }
+        let (store, application) = (self.store.clone(), self.application.clone());
+        let description = Checkpoint {
+            application: format!("{application}{BASE_SUFFIX}"),
+            author: Author { time: Timestamp::now().rfc3339_nanos(), ..Author::default() },
+            ..Checkpoint::default()
+        };
+        self.finish(description, &(), BTreeSet::new())?;
+        store.begin(&application)
+    }
+
+    fn finish(
+        mut self,
+        description: Checkpoint,
+        state: &impl Serialize,
+        images: BTreeSet<&str>,
+    ) -> Result<Checkpoint> {
         self.prune()?;
         let mut usage_bytes = BTreeMap::new();
         for (_, snapshot) in &self.data {
@@ -169,13 +209,18 @@ impl Draft {
 
         let checkpoint = Checkpoint {
             id: self.id.clone(),
-            application: self.application.clone(),
             size_bytes: self.data.iter().map(|(_, snapshot)| snapshot.size_bytes()).sum(),
             ..description
         };
         let header = Header { version: VERSION, checkpoint, usage_bytes };
         stored::write(&self.directory.join(HEADER_FILE), &header)?;
         self.is_committed = true;
+
+        // A base that stays costs only space, and gives way first.
+        self.base = None;
+        if let Err(error) = self.store.erase_bases(&self.application, Some(&self.id)) {
+            tracing::debug!("an earlier base stays: {}", isopod_base::chain(&error));
+        }
         Ok(header.checkpoint)
     }
 

@@ -107,6 +107,12 @@ impl Checkpoints {
         })
     }
 
+    /// Reports whether a fork may take `bytes` of the disk, without making a checkpoint give way.
+    pub fn can_spare(&self, bytes: u64) -> Result<bool> {
+        let used_bytes = self.used_bytes()?;
+        Ok(self.disk().is_none_or(|disk| disk.has_room(used_bytes, bytes)))
+    }
+
     /// Returns the space that the checkpoints take, without drafts.
     pub(crate) fn used_bytes(&self) -> Result<u64> {
         Ok(usage_bytes(&self.headers()?.0))

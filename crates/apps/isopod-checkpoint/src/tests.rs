@@ -79,6 +79,27 @@ impl Site {
 }
 
 #[test]
+fn a_draft_that_fails_after_keeping_its_progress_spares_the_next_one_its_copying() {
+    let site = Site::new();
+    site.write("table", 1, 100);
+    let attempt = || {
+        let mut draft = site.store.begin("shop").unwrap();
+        draft.catch_up(&site.items, 1).unwrap();
+        assert!(draft.equal_base().is_none(), "a base is no checkpoint");
+        drop(draft.keep_progress(50 << 10).unwrap());
+        site.ids()
+    };
+
+    // Only an attempt that has copied the table again would replace the base.
+    let bases = attempt();
+    assert_eq!((bases.len(), attempt()), (1, bases));
+    assert!(site.store.of_application("shop").unwrap().is_empty());
+
+    let id = site.take(Hourly).unwrap();
+    assert_eq!((site.table_of(&id), site.ids()), (1, vec![id]));
+}
+
+#[test]
 fn a_checkpoint_has_its_data_and_state_whichever_others_are_erased() {
     let site = Site::new();
     let first = site.take_new(1, Manual);

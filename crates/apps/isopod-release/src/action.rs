@@ -1,14 +1,18 @@
 //! The changes that the site's server hands to an engine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::DirEntry;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use isopod_app::{CheckpointReason, Options, Submission, VariableUpdate};
+use isopod_app::{CheckpointReason, DIRECTORY, Options, Submission, VariableUpdate};
 use isopod_app_service::Requester;
+use isopod_base::files::FileError;
 use isopod_client::{Client, Endpoint};
 
 use crate::client::{Audience, Peer};
 use crate::error::{Error, Result};
+use crate::forks::ForkRequest;
 use crate::lifecycle::Lifecycle;
 use crate::operations::Worker;
 use crate::store::Store;
@@ -44,6 +48,8 @@ pub enum Action {
     TakeCheckpoint(CheckpointReason),
     /// Deletes the checkpoint with this ID for good.
     EraseCheckpoint(String),
+    /// Starts a copy from a checkpoint.
+    Fork(ForkRequest),
     /// Makes the release that is under way fail.
     Cancel,
 }
@@ -71,6 +77,16 @@ impl Directories<'_> {
     #[must_use]
     pub fn engine() -> Client {
         Client::new(Endpoint::Unix(PathBuf::from("engine.sock")), false, None)
+    }
+
+    /// Returns the names of the applications that have files.
+    pub(crate) fn applications(self) -> Result<Vec<String>> {
+        let directory = self.data_root.join(DIRECTORY);
+        let name = |entry: DirEntry| entry.file_name().display().to_string();
+        match directory.read_dir().and_then(|all| all.map(|it| it.map(name)).collect()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            names => Ok(names.map_err(FileError::at("list", &directory))?),
+        }
     }
 
     pub(crate) fn store(self, name: &str) -> Result<Store> {

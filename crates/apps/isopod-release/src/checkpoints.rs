@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use isopod_app::{Checkpoint, DIRECTORY};
+use isopod_app::Checkpoint;
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
 use isopod_checkpoint::Checkpoints;
@@ -12,7 +12,7 @@ use isopod_transaction::checkpoints::{is_covered, is_due};
 use crate::action::Directories;
 use crate::engine::end_abandoned_pause;
 use crate::error::Result;
-use crate::lock::{LockFiles, PAUSE_EXTENSION};
+use crate::lock::PAUSE_EXTENSION;
 
 /// Returns an application's checkpoints, the oldest first, and the reasons why some may be missing.
 pub fn list(directories: Directories<'_>, name: &str) -> Result<(Vec<Checkpoint>, Vec<String>)> {
@@ -21,7 +21,7 @@ pub fn list(directories: Directories<'_>, name: &str) -> Result<(Vec<Checkpoint>
 
     let mut problems =
         Vec::from_iter(listing.problems.iter().map(|it| isopod_base::chain(it).to_string()));
-    let missed = LockFiles::new(directories.run_directory, name).missed;
+    let missed = directories.store(name)?.missed_path();
     match std::fs::read_to_string(&missed) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         text => problems.push(text.map_err(FileError::at("read", &missed))?),
@@ -34,18 +34,11 @@ pub fn due(
     directories: Directories<'_>,
     attempts: &BTreeMap<String, Timestamp>,
 ) -> Result<Vec<String>> {
-    let directory = directories.data_root.join(DIRECTORY);
-    let entries = match directory.read_dir() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(FileError::at("list", &directory))?,
-    };
     let checkpoints = Checkpoints::of(directories.data_root);
     let all = checkpoints.list()?.checkpoints;
 
     let mut due = Vec::new();
-    for entry in entries {
-        let name =
-            entry.map_err(FileError::at("list", &directory))?.file_name().display().to_string();
+    for name in directories.applications()? {
         // `status` reports a record that cannot be read, which must not cost the others their turn.
         let Ok(Some(application)) = directories.store(&name).and_then(|it| it.find()) else {
             continue;

@@ -75,6 +75,17 @@ impl<'a> Peer<'a> {
     }
 }
 
+/// A fork's worker has its own transcript and secrets, and reports to production's.
+impl Audience for Peer<'_> {
+    fn send(&self, message: &Message) {
+        Peer::send(self, message);
+    }
+
+    fn has_left(&self) -> bool {
+        Peer::has_left(self)
+    }
+}
+
 /// Passes an executor's events on.
 pub(crate) struct Progress<'a> {
     /// `None` while a plan is only tried, since its warnings come again when it is executed.

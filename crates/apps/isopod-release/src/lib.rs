@@ -16,6 +16,7 @@ pub mod checkpoints;
 mod client;
 mod engine;
 mod error;
+pub mod forks;
 pub mod lifecycle;
 mod lock;
 mod operations;

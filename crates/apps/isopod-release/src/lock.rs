@@ -25,19 +25,12 @@ pub(crate) struct LockFiles {
     cancel: PathBuf,
     /// The list of the containers that a checkpoint has paused.
     pub(crate) pause: PathBuf,
-    /// The cause for which the last checkpoint was not taken.
-    pub(crate) missed: PathBuf,
 }
 
 impl LockFiles {
     pub(crate) fn new(run_directory: &Path, name: &str) -> Self {
         let path = |extension: &str| run_directory.join(format!("{name}.{extension}"));
-        Self {
-            lock: path("lock"),
-            cancel: path("cancel"),
-            pause: path(PAUSE_EXTENSION),
-            missed: path("missed"),
-        }
+        Self { lock: path("lock"), cancel: path("cancel"), pause: path(PAUSE_EXTENSION) }
     }
 
     /// Waits for the lock, for as long as `is_wanted` holds, and tells the client who has it.
@@ -77,6 +70,11 @@ impl LockFiles {
         let name = serde_json::to_vec(author).unwrap_or_default();
         file.set_len(0).and_then(|()| file.write_all(&name)).ok();
         Ok(file)
+    }
+
+    /// Reports whether a command has the lock at this moment.
+    pub(crate) fn is_held(&self) -> bool {
+        File::open(&self.lock).is_ok_and(|file| file.try_lock().is_err())
     }
 
     fn holder(&self) -> Option<Author> {

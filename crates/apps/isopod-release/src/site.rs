@@ -47,7 +47,7 @@ impl<'a> EngineSite<'a> {
 
     /// Sorts a step's error. The loss of the engine becomes the outer error, which interrupts the
     /// transaction. Any other becomes the inner error, which fails the release.
-    async fn judge_step(&self, result: Result<()>) -> Result<StepResult> {
+    pub(crate) async fn judge_step(&self, result: Result<()>) -> Result<StepResult> {
         let engine = &self.worker.engine;
         match result {
             Ok(()) => Ok(Ok(())),
@@ -222,6 +222,9 @@ impl Runtime for EngineSite<'_> {
         if application.transaction.as_ref().is_some_and(|open| open.data_return.is_some()) {
             return checkpoint::restore(self, application).await;
         }
+        if !self.task()?.upgrades.is_empty() {
+            return Box::pin(crate::operations::upgrade(self, application)).await;
+        }
         self.worker.restore(application, self.task()?).await
     }
 
@@ -290,6 +293,7 @@ impl Runtime for EngineSite<'_> {
     }
 
     async fn clean_up(&mut self, application: &Application, conclusion: &Conclusion) {
+        self.worker.store.end_halt();
         let (Ok(ending) | Err(ending)) = conclusion.message();
         if let Err(error) = self.worker.keep_output(application, &ending) {
             self.worker.peer.warn(format!("the release's output is not kept: {}", error.summary()));

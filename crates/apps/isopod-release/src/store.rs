@@ -7,8 +7,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{
-    Application, DIRECTORY, Inventory, Options, Outputs, PENDING_FILE, PendingVariables, Place,
-    RECORD_FILE, Source, VARIABLES_FILE, VERSION, Variables,
+    Application, CHECKPOINT_MISSED_FILE, DIRECTORY, Inventory, Options, Outputs, PENDING_FILE,
+    PendingVariables, Place, RECORD_FILE, Source, VARIABLES_FILE, VERSION, Variables,
 };
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::Model;
@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
+use crate::operations::Upgrade;
 
 const MODELS: &str = "models";
 const SOURCES: &str = "sources";
@@ -23,6 +24,8 @@ const OUTPUTS_FILE: &str = "outputs.json";
 const STOPS_FILE: &str = "stops.json";
 const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
+/// The engine looks for this file at boot.
+const HALTED_FILE: &str = "halted.json";
 
 /// The work of the open transaction, which outlives its client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,6 +39,9 @@ pub(crate) struct Task {
     /// The services of `present` that had exited by themselves.
     #[serde(default, skip_serializing)]
     pub(crate) completed: BTreeSet<String>,
+    /// The databases whose data must be converted before the first phase.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) upgrades: Vec<Upgrade>,
 }
 
 /// A state to bring the containers to.
@@ -276,6 +282,25 @@ impl Store {
     pub(crate) fn save_stops(&self, content: &BTreeSet<String>) -> Result<()> {
         let _lock = self.lock()?;
         self.write(&self.directory.join(STOPS_FILE), &Versioned { version: VERSION, content })
+    }
+
+    /// Keeps the engine from starting the stopped containers at boot, while their data is replaced.
+    pub(crate) fn halt(&self) -> Result<()> {
+        self.write(&self.directory.join(HALTED_FILE), &Versioned { version: VERSION, content: () })
+    }
+
+    /// Ends [`Self::halt`]. A file that stays concerns only containers which somebody has stopped.
+    pub(crate) fn end_halt(&self) {
+        if let Err(error) =
+            files::ignore_missing(std::fs::remove_file(self.directory.join(HALTED_FILE)))
+        {
+            tracing::warn!(%error, "cannot delete {HALTED_FILE}");
+        }
+    }
+
+    /// Returns the file with the cause for which the last checkpoint was not taken.
+    pub(crate) fn missed_path(&self) -> PathBuf {
+        self.directory.join(CHECKPOINT_MISSED_FILE)
     }
 
     fn source_path(&self, id: &str) -> PathBuf {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use isopod_client::Client;
-use isopod_client::api::apps::{Application, ServiceKind};
+use isopod_client::api::apps::{Application, ServiceKind, is_fork};
 use isopod_compose::labels;
 use isopod_engine_diagnosis::{Ailment, name_of, survey};
 use isopod_yaml::lenient::text;
@@ -38,6 +38,8 @@ pub(crate) struct Evidence {
 impl Evidence {
     pub(crate) async fn gather(client: &Client, mut all: Vec<Value>) -> Self {
         all.retain(|container| label(container, TRIAL_LABEL).is_none());
+        // A fork is cut off, so its services may well fail, and nobody is to be woken for that.
+        all.retain(|container| !label(container, labels::PROJECT).is_some_and(is_fork));
         let mut evidence = Self { all, ..Self::default() };
 
         let inspect = async {
@@ -48,6 +50,7 @@ impl Evidence {
 
             let listing = listing?;
             evidence.applications = listing.records;
+            evidence.applications.retain(|application| application.fork.is_none());
             evidence.unreadable = listing.unreadable;
             evidence.jobs = crate::jobs::on_engine(client, None, &evidence.all).await?;
             Ok(())
@@ -57,6 +60,7 @@ impl Evidence {
         }
 
         evidence.routes = Sites::examine(client, &Vec::from_iter(&evidence.all), true).await.faults;
+        evidence.routes.retain(|fault| !is_fork(&fault.service));
         evidence
     }
 

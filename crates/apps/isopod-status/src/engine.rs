@@ -47,8 +47,12 @@ async fn examine(flags: &Parsed, depth: Depth) -> Result<Vec<Report>> {
     evidence.failed_backup = crate::outlook::failed_backup(client, &info);
     let engine = engine(client, &info, evidence.proxy_faults().collect());
 
-    let reports =
-        [Some(engine), evidence.containers(program), evidence.projects(program), Some(swarm)];
+    let mut projects = evidence.projects(program);
+    if let Some(report) = &mut projects {
+        report.notes.splice(..0, crate::checkpoints::missed(client, &info));
+    }
+
+    let reports = [Some(engine), evidence.containers(program), projects, Some(swarm)];
     Ok(reports.into_iter().flatten().collect())
 }
 

@@ -10,6 +10,7 @@
 
 mod alerts;
 mod applications;
+mod checkpoints;
 mod cluster;
 mod cluster_application;
 mod connection;

@@ -8,6 +8,10 @@ use std::time::Duration;
 use isopod_app::{Application, Baseline, Checkpoint, CheckpointReason, Place, Release};
 use isopod_base::times::Timestamp;
 
+/// The end of the `application` of a copy that is of no one instant, and only spares the next checkpoint
+/// its reading. No application's name has it, so nobody lists it or returns to it.
+pub const BASE_SUFFIX: &str = ".base";
+
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -128,10 +132,11 @@ impl Later {
     fn worth(self, checkpoint: &Checkpoint) -> Worth {
         match checkpoint.reason {
             CheckpointReason::SetAside => Worth::Unique,
+            _ if checkpoint.application.ends_with(BASE_SUFFIX) => Worth::Routine,
             _ if self.in_all == 0 => Worth::Vital,
             CheckpointReason::Release if self.of_same_reason == 0 => Worth::Vital,
             CheckpointReason::Release | CheckpointReason::Manual => Worth::Wanted,
-            CheckpointReason::Hourly => Worth::Routine,
+            CheckpointReason::Hourly | CheckpointReason::Fork => Worth::Routine,
         }
     }
 }

@@ -26,7 +26,10 @@ const GROUPS: &[Group] = &[
 /// Titles of the overview, and the commands under them; the rest is found in the groups.
 const OVERVIEW: &[(&str, &[&str])] = &[
     ("Prepare a project", &["init"]),
-    ("Run projects", &["up", "down", "apps", "releases", "rollback", "checkpoints", "watch"]),
+    (
+        "Run projects",
+        &["up", "down", "apps", "releases", "rollback", "checkpoints", "fork", "watch"],
+    ),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
         "Containers",

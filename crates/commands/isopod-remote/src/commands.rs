@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, Down, SetVariables};
 use isopod_app_commands::rollback::Target;
 use isopod_app_commands::{
-    Site, apps, checkpoints, jobs, lifecycle, releases, rollback, trash, variables,
+    Site, apps, checkpoints, fork, jobs, lifecycle, releases, rollback, trash, variables,
 };
 use isopod_command::Parsed;
 
@@ -28,6 +28,15 @@ pub(crate) static ALL: &[&Command] = &[
     &rollback::ROLLBACK.with_action(|host, flags| Box::pin(roll_back(host, flags))),
     &checkpoints::CHECKPOINTS.with_action(|host, flags| {
         Box::pin(async move { checkpoints::run(&open(host, &flags)?).await })
+    }),
+    &fork::FORK.with_action(|host, flags| {
+        Box::pin(async move {
+            let site = match fork::named_application(&flags)? {
+                Some(name) => Site::new(Api::new(host, &flags)?, &flags, name),
+                None => open(host, &flags)?,
+            };
+            fork::run(&site).await
+        })
     }),
     &variables::LIST.with_action(|host, flags| {
         Box::pin(async move { variables::list(&open(host, &flags)?).await })

@@ -89,7 +89,10 @@ fn program() -> Program {
         commands: own.chain(forward::ALL.iter().map(forward::Remote::spec)).collect(),
         groups: GROUPS,
         sections: &[
-            ("Deploy", &["init", "up", "releases", "rollback", "checkpoints", "down", "deploy"]),
+            (
+                "Deploy",
+                &["init", "up", "releases", "rollback", "checkpoints", "fork", "down", "deploy"],
+            ),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
             ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
         ],

@@ -10,7 +10,7 @@ use isopod_app_commands::Site;
 use isopod_app_commands::console::progress;
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN, IMAGE_FLAGS,
-    NO_DEPS, ORPHANS, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING, lookup, parse_scale,
+    NO_DEPS, ORPHANS, PROJECT_WITH_SHORT_FORMS, REHEARSE, TIMEOUT, WAITING, lookup, parse_scale,
     wait_timeout_s,
 };
 use isopod_app_commands::named_files::{self, Recalled};
@@ -57,6 +57,7 @@ pub(crate) static UP: Command = Command {
         PROJECT_WITH_SHORT_FORMS,
         DRY_RUN,
         BACKUP,
+        REHEARSE,
         ACCEPT,
         CLUSTER_WITH_SHORT_FORMS,
         CLUSTER_UP,
@@ -166,6 +167,7 @@ fn terms(flags: &Parsed) -> Result<Up> {
         no_deps: flags.on("no-deps"),
         remove_orphans: switch("remove-orphans"),
         backup: flags.on("backup"),
+        rehearse: switch("rehearse"),
         acme_server: text("acme-server"),
         acme_email: text("acme-email"),
         leave_data: flags.on("yes"),

@@ -21,7 +21,7 @@ use isopod_client::SYSTEM_SOCKET;
 /// The variables by which a user chooses an engine or its data.
 const CHOICES: [&str; 4] = ["DOCKER_CONTEXT", "DOCKER_HOST", "ISOPOD_DATA_ROOT", "ISOPOD_HOST"];
 /// The commands that act on an application or report on the site.
-const APPLICATION_COMMANDS: [&str; 15] = [
+const APPLICATION_COMMANDS: [&str; 16] = [
     "apps",
     "backup",
     "checkpoints",
@@ -30,6 +30,7 @@ const APPLICATION_COMMANDS: [&str; 15] = [
     "down",
     "env",
     "explain",
+    "fork",
     "jobs",
     "move",
     "releases",

@@ -49,6 +49,7 @@ mod node;
 mod paths;
 mod plan;
 mod project;
+mod rehearsal;
 mod resolve;
 mod schema;
 mod shape;

@@ -3,9 +3,16 @@
 //! Each application keeps a file `DATA-ROOT/apps/NAME/holds.json`.
 
 use serde::Deserialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
+
+/// Reports whether a container's application was stopped so that its data can be replaced. That data
+/// may be half written, so not even `restart: always` starts the container at boot.
+pub(crate) fn is_halted(data_root: &Path, labels: &BTreeMap<String, String>) -> bool {
+    let project = labels.get("com.docker.compose.project");
+    project.is_some_and(|name| data_root.join("apps").join(name).join("halted.json").exists())
+}
 
 #[derive(Deserialize)]
 struct HoldFile {

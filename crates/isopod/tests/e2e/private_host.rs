@@ -138,6 +138,22 @@ fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
 }
 
 #[test]
+fn production_sees_nothing_of_a_fork_or_a_rehearsal() {
+    match peer("sqlite3") {
+        Some(_) => run("forks"),
+        None => skip("forks", "needs sqlite3"),
+    }
+}
+
+#[test]
+fn postgresql_is_upgraded_with_one_command_and_returns_with_another() {
+    match std::env::var("ISOPOD_POSTGRESQL") {
+        Ok(directory) => run_with("postgresql-upgrade", &[("POSTGRESQL", &directory)]),
+        Err(_) => skip("postgresql-upgrade", "needs ISOPOD_POSTGRESQL: run scripts/test --peers"),
+    }
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

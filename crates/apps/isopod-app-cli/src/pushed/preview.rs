@@ -211,16 +211,7 @@ fn moved_entries<'a>(
 
 /// Returns a text or a list of texts with the preview's domains, if it names one of production's.
 fn moved_value(node: &Node, domains: &BTreeMap<String, String>) -> Option<Value> {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-.@_".contains(c);
-    let moved = |old: &str| {
-        let mut new = String::new();
-        for piece in old.split_inclusive(|c| !is_in_name(c)) {
-            let word = piece.trim_end_matches(|c| !is_in_name(c));
-            new += domains.get(word).map_or(word, String::as_str);
-            new += &piece[word.len()..];
-        }
-        Value::from(new)
-    };
+    let moved = |old: &str| Value::from(isopod_app_service::fork::replace_domains(old, domains));
 
     let old = node.to_json();
     let new = match &old {

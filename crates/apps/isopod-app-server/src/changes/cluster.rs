@@ -61,6 +61,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
         }
         Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
+        Change::Fork(_) => bail!(crate::forks::NONE_ON_CLUSTER),
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Cancel => deployed.cancel().await?,
     }

@@ -12,7 +12,7 @@ use isopod_compose_executor::{Reporter, jobs};
 use isopod_release::lifecycle::{self, Images, Lifecycle, Verb};
 use isopod_release::{Action, Audience, Directories, Rollback};
 
-use super::{project_of, timeout, variable_update};
+use super::{checkout_of, project_of, timeout, variable_update};
 use crate::reads::{NO_JOBS, NO_VARIABLES};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -46,6 +46,7 @@ pub(crate) async fn on_engine(
         }
         Change::Undelete(terms) => Action::Undelete(terms.id.clone()),
         Change::Erase(terms) => Action::Erase(terms.id.clone()),
+        Change::Fork(terms) => Action::Fork(crate::forks::parse(name, terms)?),
         Change::TakeCheckpoint(terms) if terms.hourly => {
             Action::TakeCheckpoint(CheckpointReason::Hourly)
         }
@@ -120,7 +121,7 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
         Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
-        Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
+        Change::Fork(_) | Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
             bail!("this engine or socket has no checkpoints")
         }
         Change::Up(_)
@@ -134,7 +135,7 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
     Ok(Lifecycle {
         verb,
         project: project_of(request)?,
-        is_by_name: request.checkout.as_ref().is_none_or(|checkout| checkout.is_by_name),
+        is_by_name: checkout_of(request).is_none_or(|checkout| checkout.is_by_name),
         services: request.change.services().to_vec(),
         stop_timeout_s,
         is_dry_run: request.is_dry_run,

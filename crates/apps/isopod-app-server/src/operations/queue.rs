@@ -168,6 +168,8 @@ fn is_queued(request: &Request) -> bool {
     match request.change {
         // A job's run may last for hours, and the runtime keeps it apart from releases.
         Change::Cancel | Change::RunJob(_) => false,
+        // Its copying may take an hour, and a fix must not wait for that.
+        Change::Fork(_) => false,
         // An hourly one takes the application's lock only for its pause.
         Change::TakeCheckpoint(ref terms) => !terms.hourly,
         // Its plan starts from the state that the earlier ones leave.

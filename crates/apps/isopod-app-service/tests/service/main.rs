@@ -6,6 +6,7 @@ mod checkpoints;
 mod consents;
 mod data;
 mod fake;
+mod forks;
 mod histories;
 mod returns;
 mod reviews;

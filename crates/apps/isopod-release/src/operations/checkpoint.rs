@@ -25,10 +25,16 @@ const RELEASE_WAIT_MAX: Duration = Duration::from_secs(300);
 const ROUNDS_MAX: u32 = 3;
 /// The pauses that a container which keeps restarting may spoil.
 const PAUSES_MAX: u32 = 3;
+/// A copy of this size is kept even if its pause fails, so that the next attempt does not repeat it.
+const KEPT_PROGRESS_BYTES_MIN: u64 = 64 << 20;
 
 impl Worker<'_> {
-    /// Takes a checkpoint on request or by the clock.
-    pub(super) async fn checkpoint(&self, author: &Author, reason: CheckpointReason) -> Result<()> {
+    /// Takes a checkpoint on request or by the clock. Returns its ID, unless an hourly one is needless.
+    pub(super) async fn checkpoint(
+        &self,
+        author: &Author,
+        reason: CheckpointReason,
+    ) -> Result<Option<String>> {
         self.end_abandoned_pause().await?;
         let order = Order { reason, author, covering: None };
         let application = self.covered_record()?;
@@ -42,21 +48,22 @@ impl Worker<'_> {
                 return Ok(Capture::Needless);
             }
 
+            let draft = draft.keep_progress(KEPT_PROGRESS_BYTES_MIN)?;
             let _lock = self.lock_in_place(author).await?;
             self.capture(&self.covered_record()?, &order, Some(draft)).await
         };
         match self.judge_capture(taken.await).await? {
-            Capture::Taken(checkpoint) => announce(&EngineSite::new(self), &checkpoint),
-            Capture::Needless if reason == CheckpointReason::Hourly => {}
-            Capture::Needless => {
-                return Err(Error::Failed(format!("{} has no data", self.engine.name)));
+            Capture::Taken(checkpoint) => {
+                announce(&EngineSite::new(self), &checkpoint);
+                Ok(Some(checkpoint.id))
             }
+            Capture::Needless if reason == CheckpointReason::Hourly => Ok(None),
+            Capture::Needless => Err(Error::Failed(format!("{} has no data", self.engine.name))),
             Capture::Missed(cause) => {
-                return Err(Error::Failed(format!("no checkpoint was taken: {cause}")));
+                Err(Error::Failed(format!("no checkpoint was taken: {cause}")))
             }
-            Capture::Unsupported(text) => return Err(Error::Failed(text.to_owned())),
+            Capture::Unsupported(text) => Err(Error::Failed(text.to_owned())),
         }
-        Ok(())
     }
 
     /// Takes a checkpoint for the holder of the application's lock.
@@ -76,7 +83,7 @@ impl Worker<'_> {
                 self.checkpoints().erase(self.engine.name, &checkpoint.id)?;
             }
         }
-        Ok(())
+        Ok(self.checkpoints().erase_bases(self.engine.name, None)?)
     }
 
     pub(super) fn checkpoints(&self) -> Checkpoints {
@@ -87,8 +94,13 @@ impl Worker<'_> {
         crate::engine::end_abandoned_pause(self.engine.client, &self.locks.pause).await
     }
 
-    /// Stops all of the application's containers, those of `compose run` included.
+    /// Stops all of the application's containers, those of `compose run` included. They stay stopped
+    /// across a reboot, until a transaction ends.
     pub(super) async fn stop_writers(&self) -> Result<()> {
+        // A restore must work on a full disk too.
+        if let Err(error) = self.store.halt() {
+            tracing::warn!("a reboot may start the services too early: {}", error.summary());
+        }
         self.stop_all().await?;
         let client = self.engine.client;
         for container in all_containers(client, self.engine.name).await? {
@@ -156,7 +168,7 @@ impl Worker<'_> {
                 return Err(isopod_checkpoint::Error::TooSlow.into());
             }
             CheckpointReason::Hourly => self.freeze(draft, &data.items, HOURLY_PAUSE_MAX).await?,
-            CheckpointReason::Release | CheckpointReason::Manual => {
+            CheckpointReason::Release | CheckpointReason::Fork | CheckpointReason::Manual => {
                 self.freeze(draft, &data.items, PAUSE_MAX).await?
             }
         };
@@ -202,7 +214,7 @@ impl Worker<'_> {
     }
 
     /// Turns a failure into a missed checkpoint, unless the engine was lost. Leaves a note of that for
-    /// `isopod checkpoints`.
+    /// `isopod checkpoints` and `status`.
     async fn judge_capture(&self, result: Result<Capture>) -> Result<Capture> {
         let capture = match result {
             Ok(capture) => capture,
@@ -216,9 +228,9 @@ impl Worker<'_> {
             tracing::warn!("no checkpoint was taken: {cause}");
             let text =
                 format!("the last attempt, at {}, has failed: {cause}", Timestamp::now().rfc3339());
-            std::fs::write(&self.locks.missed, text).ok();
+            std::fs::write(self.store.missed_path(), text).ok();
         } else {
-            std::fs::remove_file(&self.locks.missed).ok();
+            std::fs::remove_file(self.store.missed_path()).ok();
         }
         Ok(capture)
     }

@@ -3,8 +3,11 @@
 mod adopt;
 mod checkpoint;
 mod data;
+mod fork;
 mod lifecycle;
 mod plan;
+mod postgres;
+mod rehearsal;
 mod review;
 mod transact;
 mod trash;
@@ -27,6 +30,7 @@ use isopod_transaction::history;
 pub(crate) use self::adopt::add_missing_variables;
 pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
+pub(crate) use self::postgres::{Upgrade, upgrade};
 pub(crate) use self::review::is_anonymous;
 use crate::action::{Action, Directories, Rollback};
 use crate::client::Peer;
@@ -42,6 +46,7 @@ pub(crate) struct Worker<'a> {
     pub(crate) store: Store,
     pub(crate) locks: LockFiles,
     pub(crate) peer: &'a Peer<'a>,
+    directories: Directories<'a>,
 }
 
 impl<'a> Worker<'a> {
@@ -56,6 +61,7 @@ impl<'a> Worker<'a> {
             engine: Engine { client, name, data_root: directories.data_root, peer },
             locks: LockFiles::new(directories.run_directory, name),
             peer,
+            directories,
         })
     }
 
@@ -68,10 +74,16 @@ impl<'a> Worker<'a> {
     ) -> Result<()> {
         let author = requester.author.clone();
         let _lock = match &action {
-            Action::Check(submission) => return self.check(submission, accepted).await.map(drop),
+            Action::Check(submission) => {
+                let goal = self.check(submission, accepted).await?;
+                return self.review_upgrades(&self.store.load()?, &goal, accepted).await.map(drop);
+            }
+            Action::Fork(request) => return Box::pin(self.fork(requester, request)).await,
             Action::Cancel => return self.cancel(&author).await,
             Action::Erase(id) => return self.erase(id),
-            Action::TakeCheckpoint(reason) => return self.checkpoint(&author, *reason).await,
+            Action::TakeCheckpoint(reason) => {
+                return self.checkpoint(&author, *reason).await.map(drop);
+            }
             Action::EraseCheckpoint(id) => {
                 return Ok(self.checkpoints().erase(self.engine.name, id)?);
             }
@@ -96,6 +108,7 @@ impl<'a> Worker<'a> {
             Action::Scale(options) => self.scale(requester, options).await,
             Action::Undelete(id) => self.undelete(requester, &id, accepted).await,
             Action::Check(_)
+            | Action::Fork(_)
             | Action::Cancel
             | Action::Erase(_)
             | Action::TakeCheckpoint(_)
@@ -202,7 +215,7 @@ impl<'a> Worker<'a> {
         accepted: &BTreeSet<String>,
     ) -> Result<()> {
         let goal = self.check(&submission, accepted).await?;
-        let (mut application, survey, findings) =
+        let (mut application, survey, mut findings) =
             self.assess(&requester.author, &goal.model).await?;
         application.was_sent = application.is_guarded() || submission.is_sent;
         // A release must work on a full disk, and the site's server tries this again.
@@ -213,7 +226,14 @@ impl<'a> Worker<'a> {
         }
 
         let situation = Situation { application: &application, survey: &survey };
-        let proposal = self.plan_release(&situation, goal, submission).await?;
+        let upgrades = self.review_upgrades(&application, &goal, accepted).await?;
+        let mut proposal = self.plan_release(&situation, goal, submission).await?;
+        proposal.work.upgrades = upgrades;
+
+        // A rehearsal may take an hour, after which the baseline is out of date.
+        if self.rehearse(&application, &proposal, &requester).await? {
+            findings = service::assess(&mut EngineSite::new(self), &mut application).await?;
+        }
         self.transact(application, &findings, proposal, requester).await
     }
 
@@ -343,6 +363,9 @@ impl<'a> Worker<'a> {
 
     async fn cancel(&self, author: &Author) -> Result<()> {
         let application = self.store.load()?;
+        if application.transaction.is_none() && self.cancel_rehearsal(author).await? {
+            return Ok(());
+        }
         let release = service::open_release(&application).map_err(Error::Failed)?;
         tracing::info!(release = release.number, "canceling the release");
         self.locks.cancel(&release.request_id)?;

@@ -234,7 +234,13 @@ impl Worker<'_> {
             timeout_s: goal.options.wait_timeout_s,
             variables: None,
             data_return: None,
-            work: Task { goal, inventory: None, present: None, completed: BTreeSet::new() },
+            work: Task {
+                goal,
+                inventory: None,
+                present: None,
+                completed: BTreeSet::new(),
+                upgrades: Vec::new(),
+            },
         })
     }
 

@@ -135,6 +135,10 @@ type Result<T> = std::result::Result<T, ComposeError>;
 /// A service cannot run without a field that does not carry over, or a file cannot be read.
 pub fn convert(project: &Project, target: &Target) -> Result<Application> {
     copies::check_target(project, target)?;
+    if project.is_rehearsed()? {
+        let text = "x-isopod.rehearse needs checkpoints, and a cluster takes none: remove it";
+        return Err(isopod_compose::ComposeError::Project(text.into()));
+    }
     let all = ProjectSpec::read(project);
     let image_configs = image_configs(target)?;
 

@@ -99,10 +99,12 @@ impl Apps<'_> {
         }
     }
 
-    /// Returns the variables that a preview gets from its application, and none for any other name.
+    /// Returns the variables that a preview or a fork gets from its application, and none for another name.
     pub async fn inherited_variables(self, name: &str) -> Result<StoredVariables> {
         let Some(parent) = parent_of(name) else { return Ok(StoredVariables::new()) };
-        Ok(self.variables(parent).await?.unwrap_or_default().previews)
+        let variables = self.variables(parent).await?.unwrap_or_default();
+        // A fork runs with production's values, which its messages must conceal too.
+        Ok(if is_fork(name) { variables.own } else { variables.previews })
     }
 
     /// Returns the variables that the next deployment gets.

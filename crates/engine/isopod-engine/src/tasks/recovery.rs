@@ -4,6 +4,7 @@
 use super::TaskService;
 use super::restart::wants_restart;
 use super::supervisors::{Replaced, recorded_exit, subscribe};
+use crate::app_holds::is_halted;
 use crate::background::blocking;
 use crate::container_store::{Container, Record};
 use crate::directory::names_in;
@@ -234,7 +235,10 @@ impl TaskService {
             let state = &record.state;
             let wanted = state.status == Status::Exited
                 && match record.host.restart_policy {
-                    RestartPolicy::Always => true,
+                    RestartPolicy::Always => {
+                        !state.stopped_by_user
+                            || !is_halted(&self.config.data_root, &record.config.labels)
+                    }
                     policy => wants_restart(
                         policy,
                         state.exit_code,

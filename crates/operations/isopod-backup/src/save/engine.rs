@@ -79,6 +79,9 @@ impl Inventory {
     fn is_in_scope(&self, labels: &BTreeMap<String, String>) -> bool {
         let scope = self.manifest.scope.as_ref();
         !labels.contains_key(TRIAL_LABEL)
+            && !labels
+                .get(PROJECT_LABEL)
+                .is_some_and(|name| isopod_client::api::apps::is_fork(name))
             && scope.is_none_or(|scope| labels.get(PROJECT_LABEL) == Some(&scope.project))
     }
 

@@ -34,7 +34,7 @@ impl Inventory {
     pub(super) fn add_applications(&mut self, engine: &Engine, data_root: &Path) -> Result<()> {
         let listing = engine.run(engine.client.apps().list_readable());
         let listing = listing.context("cannot list the applications")?;
-        for application in &listing.records {
+        for application in listing.records.iter().filter(|it| it.fork.is_none()) {
             self.add_application(application, data_root);
         }
         for (name, reason) in &listing.unreadable {

@@ -1,0 +1,97 @@
+# shellcheck shell=bash disable=SC2016
+# PostgreSQL gets a new major version with one command, and returns with another.
+# $POSTGRESQL has the installations `16` and `18`. The images have the official ones' variables and volumes.
+cat >/run/bin/ssh <<'SCRIPT'
+#!/bin/bash
+exec sh -c "${!#}"
+SCRIPT
+chmod +x /run/bin/ssh
+remote() { isopod -H ssh://server.test "$@" </dev/null; }
+
+# import MAJOR UID VOLUME PGDATA
+import() {
+    local prefix=$POSTGRESQL/$1 files
+    mkdir -p "image/$3" image/{etc,tmp} && tar -C image -xf rootfs.tar && chmod 1777 image/tmp "image/$3"
+    printf 'root:x:0:0::/:\npostgres:x:%s:%s::/:\n' "$2" "$2" >image/etc/passwd
+    files=("$prefix"/bin/{initdb,pg_ctl,pg_dump,pg_dumpall,pg_isready,postgres,psql,vacuumdb})
+    files+=("$prefix"/lib/{dict_snowball,pg_trgm,plpgsql}.so)
+    ldd "${files[@]}" | awk '/\(0x/ && /\// {print $(NF - 1)}' | sort -u | xargs realpath -s >libraries
+    xargs cp --dereference --parents --target-directory image "${files[@]}" <libraries
+    cp --recursive --parents --target-directory image "$prefix"/share/{extension,timezonesets,tsearch_data,*.*}
+    cp --recursive --dereference --parents --target-directory image "$prefix"/share/zoneinfo/{UTC,GMT}
+    cat >image/bin/entrypoint <<'SCRIPT'
+#!/bin/sh
+set -e
+[ -s "$PGDATA/PG_VERSION" ] || { chmod 700 "$PGDATA" || :; initdb --username "$PGUSER" --auth trust --encoding UTF8 --no-sync; }
+exec postgres
+SCRIPT
+    chmod +x image/bin/entrypoint && chown "$2" "image/$3"
+    tar -C image -c . | isopod import -c "ENV PATH=$prefix/bin:/bin PG_MAJOR=$1 PGDATA=$4" -c "VOLUME $3" \
+        -c 'USER postgres' -c 'CMD ["entrypoint"]' - "postgres:$1"
+    rm -r image
+}
+import 16 70 /var/lib/postgresql/data /var/lib/postgresql/data
+import 18 999 /var/lib/postgresql /var/lib/postgresql/18/docker
+
+mkdir shop && cd shop || exit
+# up MAJOR TARGET FLAGS...
+up() {
+    cat >compose.yaml <<YAML
+x-box: &box {image: "postgres:$1", init: true, stop_signal: SIGINT, restart: always}
+services:
+  db:
+    <<: *box
+    environment: {PGUSER: owner, PGDATABASE: postgres}
+    healthcheck: {test: pg_isready, interval: 500ms, start_period: 5m}
+    volumes: ["data:$2"]
+  web: {<<: *box, image: "postgres:16", command: sleep 9999, depends_on: {db: {condition: service_healthy}}}
+volumes: {data: {}}
+YAML
+    remote up --wait "${@:3}"
+}
+sql() { isopod exec shop-db-1 psql --quiet --tuples-only --no-align --dbname "${2:-a shop}" --command "$1"; }
+state() { sql "SELECT left(current_setting('server_version'), 2), count(*), current_setting('work_mem') FROM \"Orders\""; }
+
+up 16 /var/lib/postgresql/data
+sql 'CREATE DATABASE "a shop"' postgres
+sql "ALTER SYSTEM SET work_mem = '7MB'" && sql 'SELECT pg_reload_conf()'
+sql "CREATE ROLE clerk LOGIN PASSWORD 'a'; CREATE EXTENSION pg_trgm; CREATE TABLE notes AS SELECT 'CREATE ROLE \"owner\";' AS note;
+    CREATE TABLE \"Orders\" AS SELECT generate_series(1, 1000) AS number; GRANT SELECT ON \"Orders\" TO clerk"
+started() { isopod inspect -f '{{.State.StartedAt}}' shop-db-1 shop-web-1; }
+before=$(started)
+
+# Nothing is stopped for a refusal, nor for data that the new version rejects.
+fails 'mount that at /var/lib/postgresql' up 18 /var/lib/postgresql/data
+fails '--accept upgrade:db' up 18 /var/lib/postgresql
+fails 'would not start web' up 18 /var/lib/postgresql --accept upgrade:db db
+sql 'CREATE VIEW old AS SELECT daticulocale FROM pg_database'
+fails 'shop is untouched: db: PostgreSQL 18 cannot load the data' up 18 /var/lib/postgresql --accept upgrade:db
+is "$before" started
+sql 'DROP VIEW old'
+
+# If only production's conversion fails, the old version runs again.
+is_converting() { isopod ps | grep -q "$1_isopod-upgrade-db"; }
+fails 'cannot load the data' up 18 /var/lib/postgresql --accept upgrade:db &
+await is_converting rehearsal
+sql 'CREATE VIEW old AS SELECT daticulocale FROM pg_database'
+wait $!
+is '16|1000|7MB' state
+sql 'DROP VIEW old'
+
+# It has the writes that came during the rehearsal, and ends although its worker is killed.
+up 18 /var/lib/postgresql --accept upgrade:db >up.log 2>&1 &
+await is_converting rehearsal
+sql 'INSERT INTO "Orders" VALUES (0)'
+await is_converting shop
+kill -KILL "$(pgrep -f '^isopod site-worker')"
+wait $! || { cat up.log && false; }
+cat up.log
+grep -q 'with the same 1002 rows in 2 tables' up.log
+is '18|1001|7MB' state
+is 't|t' sql "SELECT has_table_privilege('clerk', '\"Orders\"', 'SELECT'), rolpassword IS NOT NULL FROM pg_authid WHERE rolname = 'clerk'"
+[[ $(isopod volume ls && isopod ps -a) != *upgrade* ]]
+
+fails 'undo the upgrade with' up 16 /var/lib/postgresql/data
+sql 'DELETE FROM "Orders"'
+remote rollback --data --yes
+is '16|1001|7MB' state
