@@ -107,10 +107,11 @@ impl Checkpoints {
         })
     }
 
-    /// Reports whether a fork may take `bytes` of the disk, without making a checkpoint give way.
-    pub fn can_spare(&self, bytes: u64) -> Result<bool> {
-        let used_bytes = self.used_bytes()?;
-        Ok(self.disk().is_none_or(|disk| disk.has_room(used_bytes, bytes)))
+    /// Reports whether a fork may take `bytes` of the disk, and leave the reserve below which
+    /// checkpoints give way. Unlike a checkpoint it can grow, so it is never too small to matter.
+    #[must_use]
+    pub fn can_spare(&self, bytes: u64) -> bool {
+        self.disk().is_none_or(|disk| disk.has_room(u64::MAX, bytes))
     }
 
     /// Returns the space that the checkpoints take, without drafts.

@@ -39,7 +39,7 @@ pub fn expired(directories: Directories<'_>) -> Result<Vec<String>> {
         let Ok(Some(record)) = directories.store(&name).and_then(|it| it.find()) else { continue };
         let Some(Fork { request_id, expires, .. }) = record.fork else { continue };
 
-        let is_short = !Checkpoints::of(directories.data_root).can_spare(0)?;
+        let is_short = !Checkpoints::of(directories.data_root).can_spare(0);
         let is_wanted = Timestamp::parse(&expires).is_ok_and(|time| Timestamp::now() < time);
         let locks = LockFiles::new(directories.run_directory, &name);
         match locks.is_held() {

@@ -21,21 +21,16 @@ pub(super) fn make_local(project: &mut Project) {
     let label = format!("fork-{:.8}", Digest::sha256(project.name.as_bytes()).hex());
     let mut domains = BTreeMap::new();
     for service in project.services.values_mut() {
-        let mut has_domain = false;
+        // Its domain may have been in the labels, which a fork lacks.
+        if service.at("x-isopod.domain").is_none() {
+            service.node.remove("x-isopod");
+        }
         for path in ["x-isopod", "x-isopod.routes.*"] {
             service.node.visit(path, &mut |route| {
                 keep_fields(route, |key| is_listed(KEPT_KEYS, &key.replace('-', "_")));
                 route.visit("domain", &mut |names| rename(names, &label, &mut domains));
-
-                // Without a domain, the top only has the defaults of further routes.
-                has_domain |= route.get("domain").is_some();
-                if has_domain {
-                    route.set("allow", node_of(json!(["127.0.0.1", "::1"]), &route.place));
-                }
+                route.set("allow", node_of(json!(["127.0.0.1", "::1"]), &route.place));
             });
-        }
-        if !has_domain {
-            service.node.remove("x-isopod");
         }
     }
 

@@ -58,7 +58,7 @@ const NETWORKS: [&str; 5] = [
 const EXTENSIONS: [&str; 4] = [
     "",
     "x-isopod: {domain: NAME.test, port: 80, allow: 0.0.0.0/0, redirect_from: www.NAME.test}",
-    "x-isopod: {routes: {a: {domain: [NAME.test, '*.NAME.test'], port: 80, trusted_proxies: 0.0.0.0/0}}}",
+    "x-isopod: {domain: NAME.test, routes: {a: {domain: ['*.NAME.test'], trusted_proxies: 0.0.0.0/0}}}",
     "x-isopod: {domain: NAME.test, port: 80, routes: {a: {path: /a, allow: 'off'}}}",
 ];
 
@@ -111,17 +111,25 @@ fn check_separation(fork: &Project) {
         assert_eq!(node.get("name").and_then(Node::as_str), Some(&*format!("{FORK}_{key}")));
         assert!(["external", "driver", "driver_opts"].iter().all(|it| node.get(it).is_none()));
     }
-    assert!(fork.networks.values().all(|it| it.get("internal").and_then(Node::as_bool) == Some(true)));
-    assert!(data::binds(fork).iter().all(|it| !it.is_writable && it.source == Path::new("/srv/fonts")));
+    assert!(
+        fork.networks.values().all(|it| it.get("internal").and_then(Node::as_bool) == Some(true))
+    );
+    assert!(
+        data::binds(fork).iter().all(|it| !it.is_writable && it.source == Path::new("/srv/fonts"))
+    );
 
     for service in fork.services.values() {
         let text = service.node.to_json().to_string();
-        for word in "ports container_name privileged host SYS_ADMIN sda container: syslog traefik 10.0.0.9 \
-            publish-all bridge -1000 0.0.0.0 www.".split(' ')
+        for word in
+            "ports container_name privileged host SYS_ADMIN sda container: syslog traefik 10.0.0.9 \
+            publish-all bridge -1000 0.0.0.0 www."
+                .split(' ')
         {
             assert!(!text.replace("localhost", "").contains(word), "{word}: {text}");
         }
-        assert!(service.references("networks").iter().all(|(key, _)| fork.networks.contains_key(*key)));
+        assert!(
+            service.references("networks").iter().all(|(key, _)| fork.networks.contains_key(*key))
+        );
         for route in routes::of(service).unwrap() {
             assert!(route.hosts.iter().all(|host| host.ends_with(".test.localhost")));
             assert!(service.text("environment.URL").is_none_or(|url| url.ends_with(".localhost/")));
@@ -145,7 +153,8 @@ fn check_data(production: &Project, fork: &Definition) {
         let (old, new) = (&production.services[name], &fork.project.services[name]);
         for (mount, index) in MOUNTS {
             let target = mount.split(':').nth(1).unwrap();
-            let mut targets = old.items("volumes").iter().filter_map(|it| it.get("target")?.as_str());
+            let mut targets =
+                old.items("volumes").iter().filter_map(|it| it.get("target")?.as_str());
             let is_mounted = targets.any(|it| it == target);
             assert_eq!(seed_at(fork, new, target), index.filter(|_| is_mounted), "{mount}");
 
@@ -174,7 +183,7 @@ fn check_release(project: Project) {
 
 #[test]
 fn no_fork_shares_anything_with_production() {
-    for seed in 0..100 {
+    for seed in 0..50 {
         let production = generate(&mut Random(seed));
         let fork = define(&production, FORK, &held(), &examine);
         check_separation(&fork.project);

@@ -115,9 +115,11 @@ impl Worker<'_> {
     ) -> Result<()> {
         let Blueprint { checkpoint, model, .. } = *blueprint;
         let size_bytes = checkpoint.map_or(0, |it| it.size_bytes);
-        if !self.checkpoints().can_spare(size_bytes)? {
+        if !self.checkpoints().can_spare(size_bytes) {
             let size = human_size(size_bytes);
-            return Err(Error::Failed(format!("the disk cannot spare {size} for a fork")));
+            return Err(Error::Failed(format!(
+                "a fork needs {size}, and must leave 15% of the disk or 15 GiB free: see `isopod df`"
+            )));
         }
 
         let items = Vec::from_iter(checkpoint.into_iter().flat_map(OpenCheckpoint::items));

@@ -111,14 +111,17 @@ impl Worker<'_> {
 
     async fn find_upgrade(&self, before: Side<'_>, after: Side<'_>) -> Result<Option<Upgrade>> {
         let name = &after.service.name;
-        let is_automatic = after.service.text("image").is_some_and(|it| it.contains(SELF_UPGRADING));
+        let is_automatic =
+            after.service.text("image").is_some_and(|it| it.contains(SELF_UPGRADING));
         if before.image == after.image || is_automatic {
             return Ok(None);
         }
         let Some(mut old) = self.server_of(before).await? else { return Ok(None) };
         let Some(mut new) = self.server_of(after).await? else { return Ok(None) };
 
-        let Some((old_target, mount)) = mount_above(before, &old.directory) else { return Ok(None) };
+        let Some((old_target, mount)) = mount_above(before, &old.directory) else {
+            return Ok(None);
+        };
         // The user has given it another place, and the review asks about the data that stays behind.
         if !mounts(after.project, after.service).values().any(|it| is_same_place(it, &mount)) {
             return Ok(None);

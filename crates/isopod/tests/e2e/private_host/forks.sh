@@ -102,7 +102,7 @@ is "$night-web-1" isopod ps --all --filter "name=$night" --format '{{.Names}}'
 fails 'is a fork' up -p "$night"
 fails 'is a fork' isopod checkpoints -p "$night" --take
 cp -r "${BASH_SOURCE[0]%/*}/../../../../operations/isopod-backup/testdata/repository" /var/lib/repository
-RESTIC_PASSWORD='test' isopod backup --repo /var/lib/repository --exclude 'image/*' 2>&1 | tee backup.log
+RESTIC_PASSWORD='test' isopod backup --repo /var/lib/repository --path /var/lib/outside --exclude 'image/*' 2>&1 | tee backup.log
 saved=$(RESTIC_PASSWORD='test' isopod restore --repo /var/lib/repository --dry-run 2>&1 || :)
 [[ $saved == *production-rows* && $saved$(<backup.log) != *--fork--* ]]
 isopod kill "$night-web-1"

@@ -15,7 +15,7 @@ import() {
     printf 'root:x:0:0::/:\npostgres:x:%s:%s::/:\n' "$2" "$2" >image/etc/passwd
     files=("$prefix"/bin/{initdb,pg_ctl,pg_dump,pg_dumpall,pg_isready,postgres,psql,vacuumdb})
     files+=("$prefix"/lib/{dict_snowball,pg_trgm,plpgsql}.so)
-    ldd "${files[@]}" | awk '/\(0x/ && /\// {print $(NF - 1)}' | sort -u | xargs realpath -s >libraries
+    ldd "${files[@]}" | awk '/\(0x/ && /\// {print $(NF - 1)}' | xargs realpath -s | sort -u >libraries
     xargs cp --dereference --parents --target-directory image "${files[@]}" <libraries
     cp --recursive --parents --target-directory image "$prefix"/share/{extension,timezonesets,tsearch_data,*.*}
     cp --recursive --dereference --parents --target-directory image "$prefix"/share/zoneinfo/{UTC,GMT}
@@ -85,7 +85,6 @@ sql 'INSERT INTO "Orders" VALUES (0)'
 await is_converting shop
 kill -KILL "$(pgrep -f '^isopod site-worker')"
 wait $! || { cat up.log && false; }
-cat up.log
 grep -q 'with the same 1002 rows in 2 tables' up.log
 is '18|1001|7MB' state
 is 't|t' sql "SELECT has_table_privilege('clerk', '\"Orders\"', 'SELECT'), rolpassword IS NOT NULL FROM pg_authid WHERE rolname = 'clerk'"
@@ -93,5 +92,5 @@ is 't|t' sql "SELECT has_table_privilege('clerk', '\"Orders\"', 'SELECT'), rolpa
 
 fails 'undo the upgrade with' up 16 /var/lib/postgresql/data
 sql 'DELETE FROM "Orders"'
-remote rollback --data --yes
+remote rollback --data --yes --checkpoint "$(grep -oP '(?<=--checkpoint )\w+' up.log)"
 is '16|1001|7MB' state
