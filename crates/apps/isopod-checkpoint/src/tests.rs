@@ -1,6 +1,8 @@
 //! Tests of a checkpoint's life: its commit, crashes, and the disk.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::time::Instant;
 
 use isopod_app::CheckpointReason::{Hourly, Manual, SetAside};
@@ -24,12 +26,16 @@ struct Site {
     items: Vec<Item>,
 }
 
-/// Counts each file below the data root once.
+/// Counts each file below the data root once. A child process such as `du` would inherit the locks of
+/// other tests until its `exec`.
 fn small_disk(directory: &Path) -> Option<Disk> {
-    let root = directory.parent()?;
-    let output = std::process::Command::new("du").arg("-sk").arg(root).output().unwrap().stdout;
-    let used_kib: u64 = String::from_utf8(output).unwrap().split('\t').next()?.parse().unwrap();
-    let free_bytes = DISK_BYTES.saturating_sub(used_kib << 10);
+    let (mut unread, mut sizes) = (vec![directory.parent()?.to_owned()], BTreeMap::new());
+    while let Some(path) = unread.pop() {
+        let Ok(metadata) = path.symlink_metadata() else { continue };
+        sizes.insert(metadata.ino(), metadata.blocks() * 512);
+        unread.extend(path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
+    }
+    let free_bytes = DISK_BYTES.saturating_sub(sizes.values().sum());
     Some(Disk { size_bytes: DISK_BYTES, free_bytes, is_short_of_inodes: false })
 }
 

@@ -178,7 +178,18 @@ async fn a_bad_request_is_refused_before_anything_is_stored() {
     for (line, body, status, expected) in [
         (&*put, "{".to_owned(), 400, "invalid request"),
         (&put, change(json!({"stop": {"force": true}})), 400, "unknown field `force`"),
-        (&put, change(json!({"fork": {}})), 400, "upgrade the server"),
+        (&put, change(json!({"teleport": {}})), 400, "upgrade the server"),
+        (&put, change(json!({"fork": {"at": "yesterday"}})), 400, "an age such as 3h"),
+        (&put, change(json!({"fork": {"at": "1h", "checkpoint": "0"}})), 400, "incompatible"),
+        (&put, change(json!({"fork": {"label": "../a"}})), 400, "invalid application name"),
+        (&put, change(json!({"fork": {"label": "rehearsal"}})), 400, "--label cannot"),
+        (&put, change(json!({"fork": {"lifetime_s": 604_801}})), 400, "168h"),
+        (
+            &put,
+            json!({"application": "shop--fork--a", "change": {"rollback": {}}}).to_string(),
+            400,
+            "is a fork",
+        ),
         (&put, change(json!({"scale": {"replicas": {"web": 99999}}})), 400, "at most"),
         (
             &put,

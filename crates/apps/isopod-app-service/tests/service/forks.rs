@@ -11,7 +11,7 @@ use isopod_compose::{Node, Project, Service};
 use isopod_compose_executor::{data, load_source, routes};
 
 use crate::fake::{Fake, model_of, propose};
-use crate::histories::{Random, check_record};
+use crate::histories::Random;
 use crate::shop::now;
 
 const FORK: &str = "shop--fork--a";
@@ -177,7 +177,7 @@ fn check_release(project: Project) {
     proposal.deployments.push(Deployment { project, source: None, services });
     now(fake.transact(application, &findings, proposal)).unwrap().unwrap().message().unwrap();
 
-    check_record(&fake, "a fork");
+    assert!(fake.checkpoints.is_empty() && fake.record.transaction.is_none());
     assert!(!fake.record.is_guarded() && SERVICES.iter().all(|name| fake.works(name)));
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::super::documentation::{files, repository};
 use super::{check_part, source, table};
 
-const MEANINGS: [(&str, &str); 14] = [
+const MEANINGS: [(&str, &str); 15] = [
     ("ISOBOX_BIN", "The `isobox` that [`assemble`](os/assemble.md) puts into `isopod/toolbox`"),
     ("ISOPOD_ACCELERATOR", "`kvm` or `tcg`, for [virtual machines](devbox.md#providers)"),
     ("ISOPOD_CNI_CONF_DIR", "The engine's folder of [CNI configurations](engine/cri.md#network)"),
@@ -16,6 +16,7 @@ const MEANINGS: [(&str, &str); 14] = [
         "The plugins that [a Vagrantfile](devbox.md#vagrantfiles) finds installed",
     ),
     ("ISOPOD_EXEC_ROOT", "The engine's [folder of runtime state](../concepts/engine.md#files)"),
+    ("ISOPOD_FORK", "Set by isopod in [a fork](../concepts/checkpoints.md#forks), to its name"),
     ("ISOPOD_HOST", "The [engine that commands use](../concepts/engine.md#choosing-an-engine)"),
     (
         "ISOPOD_INIT_BIN",
