@@ -17,7 +17,7 @@ use isopod_docker_types::{Mount, VolumeOptions};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::convert::run as upgrade;
-use super::Worker;
+use super::{Worker, is_anonymous};
 use crate::error::{Error, Result};
 use crate::store::Goal;
 
@@ -85,7 +85,7 @@ impl Worker<'_> {
         for name in started.keys().filter(|_| !goal.options.no_recreate) {
             let both = Side::of(&running, &before, name).zip(Side::of(&goal.model, &after, name));
             let Some((old, new)) = both else { continue };
-            let Some(upgrade) = self.find_upgrade(old, new).await? else { continue };
+            let Some(upgrade) = self.find_upgrade(old, new, goal).await? else { continue };
             let text = format!(
                 "{name} goes from PostgreSQL {} to {}, which cannot read its data. isopod can rehearse \
                  the upgrade, stop the application, convert the data, and keep the old as a checkpoint",
@@ -109,7 +109,12 @@ impl Worker<'_> {
         Ok(upgrades)
     }
 
-    async fn find_upgrade(&self, before: Side<'_>, after: Side<'_>) -> Result<Option<Upgrade>> {
+    async fn find_upgrade(
+        &self,
+        before: Side<'_>,
+        after: Side<'_>,
+        goal: &Goal,
+    ) -> Result<Option<Upgrade>> {
         let name = &after.service.name;
         let is_automatic =
             after.service.text("image").is_some_and(|it| it.contains(SELF_UPGRADING));
@@ -118,6 +123,19 @@ impl Worker<'_> {
         }
         let Some(mut old) = self.server_of(before).await? else { return Ok(None) };
         let Some(mut new) = self.server_of(after).await? else { return Ok(None) };
+
+        if old.major == new.major {
+            return Ok(None);
+        }
+        // The new version may look in another place, and would then start with an empty database.
+        if !goal.options.renew_volumes && self.is_in_anonymous_volume(name, &old.directory).await? {
+            return Err(Error::Failed(format!(
+                "{name} has data of PostgreSQL {} in an anonymous volume, which cannot be converted: \
+                 first copy it to a named volume at {}, or give it up with --renew-anon-volumes",
+                old.major,
+                old.directory.display()
+            )));
+        }
 
         let Some((old_target, mount)) = mount_above(before, &old.directory) else {
             return Ok(None);
@@ -130,7 +148,7 @@ impl Worker<'_> {
         let top = self.host_path(&mount).await?;
         old.directory = relative(&old.directory, &old_target);
         let major_at = |directory: &Path| stored_major(&top.as_ref()?.join(directory));
-        if major_at(&old.directory) != Some(old.major) || old.major == new.major {
+        if major_at(&old.directory) != Some(old.major) {
             return Ok(None);
         }
 
@@ -158,6 +176,13 @@ impl Worker<'_> {
             )));
         }
         Ok(Some(Upgrade { service: name.to_owned(), target, old, new, is_converted: false }))
+    }
+
+    async fn is_in_anonymous_volume(&self, service: &str, path: &Path) -> Result<bool> {
+        let mut all = self.engine.running_mounts().await?;
+        all.retain(|mount| mount.service == service && path.starts_with(&mount.target));
+        let innermost = all.iter().max_by_key(|mount| &mount.target).filter(|mount| mount.has_data);
+        Ok(innermost.and_then(|it| it.source.strip_prefix("the volume ")).is_some_and(is_anonymous))
     }
 
     /// Describes a service, if its image is on the engine and is PostgreSQL's.

@@ -7,6 +7,8 @@ exec sh -c "${!#}"
 SCRIPT
 chmod +x /run/bin/ssh
 remote() { isopod -H ssh://server.test "$@" </dev/null; }
+# A rehearsal's room is judged by the checkpoints' disk, which must not be the test machine's.
+mkdir -p /var/lib/isopod/checkpoints && mount -t tmpfs -o size=1g none /var/lib/isopod/checkpoints
 
 # import MAJOR UID VOLUME PGDATA
 import() {
@@ -94,3 +96,7 @@ fails 'undo the upgrade with' up 16 /var/lib/postgresql/data
 sql 'DELETE FROM "Orders"'
 remote rollback --data --yes --checkpoint "$(grep -oP '(?<=--checkpoint )\w+' up.log)"
 is '16|1001|7MB' state
+
+# Here the old image's own volume hides the named one, so the new version would find no data.
+up 16 /var/lib/postgresql -p hidden
+fails 'in an anonymous volume' up 18 /var/lib/postgresql -p hidden
