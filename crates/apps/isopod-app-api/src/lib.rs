@@ -18,6 +18,7 @@ mod caller;
 mod change;
 mod checkpoint;
 mod event;
+mod fork;
 mod health;
 mod problem;
 mod promotion;
@@ -33,6 +34,7 @@ pub use change::{
 };
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
+pub use fork::CreateFork;
 pub use health::{AppHealth, HealthFault, HealthState};
 pub use problem::{Code, Problem};
 pub use promotion::{Image, ImageList, Promotion};

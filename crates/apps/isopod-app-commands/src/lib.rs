@@ -13,6 +13,7 @@ mod env_file;
 pub mod environments;
 pub mod first_up;
 pub mod flags;
+pub mod fork;
 pub mod jobs;
 pub mod lifecycle;
 pub mod named_files;

@@ -158,6 +158,7 @@ fn terms(flags: &Parsed) -> Result<Up> {
         no_deps: flags.on("no-deps"),
         remove_orphans: switch("remove-orphans"),
         backup: flags.on("backup"),
+        rehearse: switch("rehearse"),
         acme_server: text("acme-server"),
         acme_email: text("acme-email"),
         leave_data: flags.on("yes"),

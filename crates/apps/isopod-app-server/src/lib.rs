@@ -13,6 +13,7 @@ mod authorize;
 mod backups;
 pub mod changes;
 pub mod checkpoints;
+mod forks;
 mod operations;
 pub mod place;
 pub mod reads;

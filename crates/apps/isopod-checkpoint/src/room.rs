@@ -107,6 +107,13 @@ impl Checkpoints {
         })
     }
 
+    /// Reports whether a fork may take `bytes` of the disk, and leave the reserve below which
+    /// checkpoints give way. Unlike a checkpoint it can grow, so it is never too small to matter.
+    #[must_use]
+    pub fn can_spare(&self, bytes: u64) -> bool {
+        self.disk().is_none_or(|disk| disk.has_room(u64::MAX, bytes))
+    }
+
     /// Returns the space that the checkpoints take, without drafts.
     pub(crate) fn used_bytes(&self) -> Result<u64> {
         Ok(usage_bytes(&self.headers()?.0))

@@ -28,7 +28,7 @@ const OVERVIEW: &[(&str, &[&str])] = &[
     ("Prepare a project", &["init"]),
     (
         "Run projects",
-        &["up", "promote", "down", "apps", "releases", "rollback", "checkpoints", "watch"],
+        &["up", "promote", "down", "apps", "releases", "rollback", "checkpoints", "fork", "watch"],
     ),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (

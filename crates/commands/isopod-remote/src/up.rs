@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use isopod_app_api::Change;
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN, IMAGE_FLAGS,
-    NO_DEPS, ORPHANS, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING,
+    NO_DEPS, ORPHANS, PROJECT_WITH_SHORT_FORMS, REHEARSE, TIMEOUT, WAITING,
 };
 use isopod_app_commands::upload::{self, Shipment};
 use isopod_app_commands::{Site, first_up, promote};
@@ -40,6 +40,7 @@ pub(crate) static UP: Command = Command {
         PROJECT_WITH_SHORT_FORMS,
         DRY_RUN,
         BACKUP,
+        REHEARSE,
         ACCEPT,
         CLUSTER_WITH_SHORT_FORMS,
         CLUSTER_UP,

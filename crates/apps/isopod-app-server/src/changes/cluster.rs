@@ -62,6 +62,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         }
         Change::Undelete(entry) => deployed.undelete(&entry.id, &request.accepted_losses).await?,
         Change::Erase(entry) => deployed.erase(&entry.id).await?,
+        Change::Fork(_) => bail!(crate::forks::NONE_ON_CLUSTER),
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
         Change::Cancel => deployed.cancel().await?,
