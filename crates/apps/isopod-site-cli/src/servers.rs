@@ -75,8 +75,8 @@ fn scope(words: &[String]) -> Option<Scope> {
     let scope = match words.iter().find(|word| !matches!(word.as_str(), "-D" | "--debug"))?.as_str()
     {
         "up" | "env" | "promote" => Scope::Site(Some("--existing")),
-        "apps" | "checkpoints" | "dashboard" | "explain" | "fork" | "jobs" | "releases" | "rollback"
-        | "site" | "status" => Scope::Site(None),
+        "apps" | "checkpoints" | "dashboard" | "explain" | "fork" | "jobs" | "releases"
+        | "rollback" | "site" | "status" => Scope::Site(None),
         "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,
         "cluster" | "restore" => Scope::Unclear,
         _ => return None,

@@ -100,7 +100,17 @@ fn program() -> Program {
         sections: &[
             (
                 "Deploy",
-                &["init", "up", "promote", "releases", "rollback", "checkpoints", "fork", "down", "deploy"],
+                &[
+                    "init",
+                    "up",
+                    "promote",
+                    "releases",
+                    "rollback",
+                    "checkpoints",
+                    "fork",
+                    "down",
+                    "deploy",
+                ],
             ),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
             ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
