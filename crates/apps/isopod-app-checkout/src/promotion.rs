@@ -10,7 +10,7 @@ use isopod_compose::{Project, Service};
 /// catcher in place of the mail server, or the next major version of a database.
 ///
 /// # Errors
-/// The project builds the service's image, and the promotion lacks it.
+/// The project builds the service's image, and the promotion lacks it, or the service has run another one.
 pub fn promoted_image<'a>(
     promotion: &'a Promotion,
     project: &Project,
@@ -35,7 +35,18 @@ pub fn promoted_image<'a>(
         promotion.application,
         service.name
     );
-    Ok(image.map(|image| image.id.as_str()))
+
+    // With `image: shop-web`, staging's worker runs what production has built, and was never tested with this.
+    let mut built = builders.iter().filter_map(|builder| promotion.images.get(&builder.name));
+    let Some(own) = own else { return Ok(image.map(|image| image.id.as_str())) };
+    ensure!(
+        built.any(|image| image.id == own.id),
+        "in {}, {} does not run the image that {} builds: give it the same `build` in place of `image`",
+        promotion.application,
+        service.name,
+        builders[0].name
+    );
+    Ok(Some(&own.id))
 }
 
 #[cfg(test)]
@@ -78,5 +89,13 @@ mod tests {
             assert_eq!(taken(service), Some(expected), "{service}");
         }
         assert_eq!(taken("new"), None);
+
+        for (id, is_taken) in [("web", true), ("other", false)] {
+            let mut promotion = promotion.clone();
+            let image = Image { name: "shop-web".into(), id: id.into(), layers: Vec::new() };
+            promotion.images.insert("worker".into(), image);
+            let taken = promoted_image(&promotion, &project, &project.services["worker"]);
+            assert_eq!(taken.ok(), is_taken.then_some(Some("web")), "{id}");
+        }
     }
 }

@@ -10,7 +10,7 @@ use isopod_app_cluster::{Exec, Overrides, run_one_off};
 use isopod_app_commands::flags::{CLUSTER, IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT};
 use isopod_base::id;
 use isopod_client::api::apps::Lookup;
-use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
+use isopod_compose::{Project, Service, UpOptions, labels, ordered, split_command};
 use isopod_compose_executor::{
     ContainerSpec, container_spec, create_container, ensure_images, plan_up, read_env_files,
     remove_copies, start_container,
@@ -96,10 +96,13 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let mut executor = console.executor(&session, &project, &flags)?;
     // Here `--volumes` mounts them, and is not the switch of `down`.
     executor.remove_volumes = false;
-    let released_image = image_after_return(&session, &flags, &project.name, name).await?;
+    let released = released_images(&session, &flags, &project, service).await?;
+    let is_released = !released.ids.is_empty();
+    executor.supervision.image_ids = released.ids;
     let options = UpOptions {
         services,
-        no_deps: flags.on("no-deps") || released_image.is_some(),
+        no_deps: flags.on("no-deps") || released.skips_dependencies,
+        no_recreate: is_released,
         remove_orphans: removes_orphans(&project, &flags),
         prepare: true,
         ..UpOptions::default()
@@ -115,9 +118,6 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     executor.execute(&plan_up(&executor, &options, false).await?).await?;
 
     let mut spec = container_spec(&executor, service, 1, &[]).await?;
-    if let Some(image) = released_image {
-        spec.request.config.image = image;
-    }
     override_config(&mut spec.request.config, &project, &flags, command)?;
     override_host(spec.request.host_config.get_or_insert_default(), &project, &flags)?;
     if !flags.on("use-aliases") {
@@ -162,30 +162,59 @@ fn has_tty(flags: &Parsed) -> bool {
     flags.on("tty") || flags.off("no-tty") || stdin_is_terminal() && stdout().is_terminal()
 }
 
-/// Returns a service's image in the running release, if a failure or a rollback has returned to
-/// that. The images' names and the files are then those of a release that the user has given up,
-/// and starting the dependencies from them would deploy it again.
-async fn image_after_return(
+/// The images of the running release, which take the place of builds and pulls.
+#[derive(Default)]
+struct ReleasedImages {
+    /// Their IDs, by service.
+    ids: BTreeMap<String, String>,
+    skips_dependencies: bool,
+}
+
+/// Returns the images of the running release, unless the files are what the user means.
+///
+/// On a server, the files may be a laptop's unreleased ones, and an image's name another environment's. After a
+/// failure or a rollback, both are those of a release that the user has given up, and starting the
+/// dependencies from them would deploy it again.
+async fn released_images(
     session: &Session,
     flags: &Parsed,
-    project: &str,
-    service: &str,
-) -> Result<Option<String>> {
-    let Lookup::Known(application) = session.client.apps().find(project).await? else {
-        return Ok(None);
+    project: &Project,
+    service: &Service,
+) -> Result<ReleasedImages> {
+    let Lookup::Known(application) = session.client.apps().find(&project.name).await? else {
+        return Ok(ReleasedImages::default());
     };
-    let Some(current) = application.current_release() else { return Ok(None) };
-    if flags.on("build") || !application::has_returned(&application) {
-        return Ok(None);
+    let has_returned = application::has_returned(&application);
+    let is_wanted =
+        !flags.on("build") && (has_returned || application.was_sent || application.is_guarded());
+    let Some(current) = application.current_release().filter(|_| is_wanted) else {
+        return Ok(ReleasedImages::default());
+    };
+
+    let mut ids = BTreeMap::new();
+    for other in project.services.values() {
+        // A tool of an inactive profile is in no release, and often shares the image of a service that is.
+        let name = project.image_of(other);
+        let by_name = || current.services.values().find(|it| it.image == name);
+        let found = current.services.get(&other.name).or_else(by_name);
+        let id = found.map(|it| it.image_id.clone()).filter(|id| !id.is_empty());
+        ids.extend(id.map(|id| (other.name.clone(), id)));
     }
 
-    let image = current.services.get(service).map(|it| &it.image_id);
-    let Some(image) = image.filter(|id| !id.is_empty()) else { return Ok(None) };
-    warn(format!(
-        "using the image of release {}, which runs, and starting no dependency; --build uses the files",
-        current.number
-    ));
-    Ok(Some(image.clone()))
+    let (name, number) = (&service.name, current.number);
+    let is_pinned = ids.contains_key(name);
+    ensure!(
+        is_pinned || service.at("build").is_none() || !session.client.endpoint.is_ssh(),
+        "release {number} has no image for {name}: add --build to build one from the files here"
+    );
+    if is_pinned && has_returned {
+        warn(format!(
+            "using the image of release {number}, which runs, and starting no dependency; --build uses the files"
+        ));
+    } else if is_pinned && flags.given("pull") {
+        warn(format!("using the image of release {number}; --pull needs --build"));
+    }
+    Ok(ReleasedImages { ids, skips_dependencies: is_pinned && has_returned })
 }
 
 /// Runs the command in a new pod of the service's deployed release.

@@ -11,6 +11,7 @@ use isopod_app_commands::{project, promote};
 use isopod_client::api::optional;
 use isopod_client::{Client, Endpoint, PLAIN_PORT};
 use isopod_compose::{Project, Service};
+use isopod_compose_executor::check_architecture;
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::Command;
 use isopod_docker_cli::reference::with_tag;
@@ -59,13 +60,15 @@ pub(super) async fn pin(
         let found = optional(session.client.images().inspect(id).await)?;
         let is_here = found.is_some_and(|image| image.id == id);
         ensure!(is_here, "this server lacks the image that {name} runs in {from}");
+        check_architecture(&session.client, project, service, id).await?;
         ids.insert(name.clone(), id.to_owned());
     }
     Ok(ids)
 }
 
 /// Gives pinned images their names, as a build or a pull would. A later `up` would otherwise return to
-/// the former ones. A limited key may only set the names that it may build: others are shared.
+/// the former ones. Other applications may use a name too, so this comes after a successful release, and a
+/// limited key may only set the names that it may build.
 pub(super) async fn tag(
     session: &Session,
     project: &Project,

@@ -479,14 +479,13 @@ async fn run_on_engine(
         Some(draft) => draft.check().await?,
         None => routes::check_domains(&session.client, project).await?,
     }
-    if let Some(promotion) = origin.upload().and_then(|upload| upload.promotion.as_ref()) {
-        let is_limited = origin.checked_variables().is_some();
-        let pinned = promote::pin(&session, promotion, &to_run(project, &options), project).await?;
-        if !flags.on("dry-run") {
-            promote::tag(&session, project, &pinned, is_limited).await?;
+    let promoted = match origin.upload().and_then(|upload| upload.promotion.as_ref()) {
+        Some(promotion) => {
+            promote::pin(&session, promotion, &to_run(project, &options), project).await?
         }
-        executor.supervision.image_ids.extend(pinned);
-    }
+        None => BTreeMap::new(),
+    };
+    executor.supervision.image_ids.extend(promoted.clone());
     if flags.on("dry-run") {
         return dry_run(&executor, project, &options, &flags, mode).await;
     }
@@ -531,6 +530,10 @@ async fn run_on_engine(
             }
             services.retain(|it| it.scale() > 0 || options.scale.contains_key(&it.name));
             draft.release(&mut executor, &console, &images, &services).await?;
+
+            let is_limited = origin.checked_variables().is_some();
+            let tagged = promote::tag(&session, project, &promoted, is_limited).await;
+            tagged.context("the release runs, but its images have not got their names")?;
         }
         Some(draft) => {
             let lock = application::lock(&session, &project.name, "compose up").await?;
@@ -646,8 +649,7 @@ async fn dry_run<'a>(
     mode: Mode,
 ) -> Result<i32> {
     let mut text = String::new();
-    let mut services = to_run(project, options);
-    services.retain(|service| !executor.supervision.image_ids.contains_key(&service.name));
+    let services = to_run(project, options);
     for action in plan_images(executor, &services, &image_options(flags)?).await? {
         text += &match action {
             ImageAction::Pull(_, image) => format!("  -  pull image {image}\n"),

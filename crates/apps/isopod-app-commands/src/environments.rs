@@ -4,13 +4,13 @@
 //! name those two and its files, so each program replaces it before it parses a command line.
 
 mod file;
+mod operands;
 #[cfg(test)]
 mod tests;
 
 use std::io::Write;
 
 use anyhow::{Context, Result, ensure};
-use isopod_base::ssh::SCHEME;
 use isopod_command::output::stderr;
 
 pub use self::file::Environment;
@@ -55,8 +55,12 @@ pub fn select(words: &mut Vec<String>) -> Result<Option<Environment>> {
         return Ok(None);
     }
 
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let Some(name) = names.first() else {
-        if line.subject == Subject::Project && line.names_engine() && line.project().is_none() {
+        if line.subject == Subject::Project
+            && line.names_engine(variable)
+            && line.project().is_none()
+        {
             refuse_guess()?;
         }
         return Ok(None);
@@ -69,7 +73,14 @@ pub fn select(words: &mut Vec<String>) -> Result<Option<Environment>> {
     {
         anyhow::bail!("the environments are this directory's, but {path} lies outside it");
     }
-    find(name).map(Some)
+
+    let mut environment = find(name)?;
+    operands::check(&line, &environment, &project_directory())?;
+    if let Some(host) = variable("ISOPOD_HOST").filter(|_| !line.has(&["--host", "-H"])) {
+        environment.check_host(&host).context("$ISOPOD_HOST is set")?;
+        environment.servers = vec![host];
+    }
+    Ok(Some(environment))
 }
 
 /// Fails if the project has environments. Its name alone would stand for production.
@@ -83,8 +94,8 @@ pub fn refuse_guess() -> Result<()> {
 }
 
 impl Environment {
-    /// Adds the flags that lead to this environment on `server`, and says so. A `--host` wins, as CI needs
-    /// it for an account of its own.
+    /// Adds the flags that lead to this environment on `server`, and says so. A `--host` may name one of
+    /// its servers in another way, as CI needs for an account of its own.
     pub fn enter(&self, words: &mut Vec<String>, server: &str) -> Result<()> {
         let note = self.rewrite(words, server)?;
         Ok(writeln!(stderr(), "Environment {}: {note}", self.name)?)
@@ -92,7 +103,9 @@ impl Environment {
 
     fn rewrite(&self, words: &mut Vec<String>, server: &str) -> Result<String> {
         let mut line = Line::of(words).context("this command takes no environment")?;
-        let named_host = line.values(&["--host", "-H"]).pop();
+        let mut named_hosts = line.values(&["--host", "-H"]);
+        named_hosts.iter().try_for_each(|host| self.check_host(host))?;
+        let named_host = named_hosts.pop();
         let mut added = Vec::from_iter(named_host.is_none().then(|| format!("--host={server}")));
         let server = named_host.as_deref().unwrap_or(server);
 
@@ -102,6 +115,12 @@ impl Environment {
         }
         let mut application = self.application()?;
         if line.subject == Subject::Backup {
+            // Each of these adds to the selection, and none narrows it.
+            ensure!(
+                !line.has(&["--project", "--volume", "--claim", "--namespace", "-n", "-yn"]),
+                "an environment is restored as a whole: for --project, --volume, --namespace or --claim, \
+                 give --host in place of --environment"
+            );
             added.push(format!("--project={application}"));
             line.append(added);
             return Ok(format!("{application} on {server}"));
@@ -132,8 +151,8 @@ impl<'a> Line<'a> {
         let subject = match (line.word(0), line.word(1)) {
             ("compose", "ls" | "version") => Subject::Server,
             (
-                "checkpoints" | "compose" | "down" | "env" | "jobs" | "move" | "promote"
-                | "releases" | "rollback" | "up" | "watch",
+                "checkpoints" | "compose" | "down" | "env" | "fork" | "jobs" | "move" | "promote"
+                | "releases" | "rollback" | "timeline" | "up" | "watch",
                 _,
             ) => Subject::Project,
             ("exec" | "logs" | "ps", _) => Subject::Shorthand,
@@ -196,10 +215,14 @@ impl<'a> Line<'a> {
         self.values(&["--project-name"]).into_iter().chain(short).next_back()
     }
 
-    fn names_engine(&self) -> bool {
-        let is_remote = |name| std::env::var(name).is_ok_and(|host| host.starts_with(SCHEME));
-        self.has(&["--host", "-H", "--context"])
+    /// Reports whether the flags or the variables may lead to another machine.
+    fn names_engine(&self, variable: impl Fn(&str) -> Option<String>) -> bool {
+        let is_local = |host: &str| host.starts_with("unix://") || host.starts_with('/');
+        let is_remote = |name| variable(name).is_some_and(|host| !is_local(&host));
+        self.has(&["--host", "-H", "--context", "--kubeconfig"])
             || ["ISOPOD_HOST", "DOCKER_HOST"].into_iter().any(is_remote)
+            || variable("DOCKER_CONTEXT").is_some_and(|name| name != "default")
+            || self.has(&["--cluster"]) && variable("KUBECONFIG").is_some()
     }
 
     /// Removes the flag in each of its spellings, and returns its values.

@@ -52,6 +52,9 @@ pub struct Deployment {
     /// The commit, if the files came by `git push`.
     #[serde(default)]
     pub commit: Option<Commit>,
+    /// Whether its compose file was generated, since it was sent without one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_generated: bool,
 }
 
 /// A push whose release has succeeded.

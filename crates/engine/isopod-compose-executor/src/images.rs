@@ -1,8 +1,9 @@
 //! Decides which images to pull and build, by `pull_policy` and the caller's options.
 
 use isopod_base::times::Timestamp;
+use isopod_client::Client;
 use isopod_client::api::optional;
-use isopod_compose::{Service, build_order, check_deployable};
+use isopod_compose::{Project, Service, build_order, check_deployable};
 use isopod_docker_types::ImageInspect;
 
 use crate::error::{BoxError, Error, Result};
@@ -46,13 +47,17 @@ pub enum ImageAction<'a> {
 }
 
 /// Returns the pulls, then the builds, that the services need. Fails if one of them cannot run.
+///
+/// The image of a service that the executor has pinned to an ID is neither pulled nor built.
 pub async fn plan_images<'a>(
     executor: &Executor<'a>,
     services: &[&'a Service],
     options: &ImageOptions,
 ) -> Result<Vec<ImageAction<'a>>> {
     let project = executor.project;
-    let builders = if options.no_build { Vec::new() } else { build_order(project, services)? };
+    let is_pinned = |service: &Service| executor.supervision.image_ids.contains_key(&service.name);
+    let mut builders = if options.no_build { Vec::new() } else { build_order(project, services)? };
+    builders.retain(|builder| !is_pinned(builder));
     let (mut pulls, mut builds) = (Vec::new(), Vec::new());
     for service in services.iter().copied().filter(|service| service.scale() > 0) {
         check_deployable(project, service)?;
@@ -67,7 +72,7 @@ pub async fn plan_images<'a>(
             }
         }
         let image = project.image_of(service);
-        if builders.iter().any(|builder| project.image_of(builder) == image) {
+        if is_pinned(service) || builders.iter().any(|builder| project.image_of(builder) == image) {
             continue;
         }
         match need(executor, service, options).await? {
@@ -158,6 +163,27 @@ pub async fn ensure_images<'a>(
         }
     }
     Ok(())
+}
+
+/// Fails unless an image from another machine is for a service's `platform`, or else for the engine's.
+pub async fn check_architecture(
+    client: &Client,
+    project: &Project,
+    service: &Service,
+    id: &str,
+) -> Result<()> {
+    let image = client.images().inspect(id).await?;
+    let platform = match project.platform_of(service) {
+        Some(platform) => platform.to_owned(),
+        None => format!("linux/{}", client.version().await?.arch),
+    };
+    if runs_on(&image, &platform) {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "service {}: its image is for {}, and it runs on {platform} here: build it here with `up`",
+        service.name, image.architecture
+    )))
 }
 
 pub(crate) async fn build(

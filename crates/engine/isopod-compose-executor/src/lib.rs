@@ -64,7 +64,9 @@ pub use early::{create_early, stop_dependents_first};
 pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;
-pub use images::{ImageAction, ImageOptions, ImageSource, ensure_images, plan_images};
+pub use images::{
+    ImageAction, ImageOptions, ImageSource, check_architecture, ensure_images, plan_images,
+};
 pub use isopod_compose_files::{FoundProject, ProjectLookup, current_directory, read_env_files};
 pub use model::{Model, ServiceModel, WholeModel};
 pub use observe::ClusterListing;

@@ -153,6 +153,11 @@ pub(crate) fn available_memory() -> u64 {
     memory_bytes("MemAvailable:")
 }
 
+/// Returns the swap space that is not in use.
+pub(crate) fn free_swap() -> u64 {
+    memory_bytes("SwapFree:")
+}
+
 fn memory_bytes(key: &str) -> u64 {
     let info = read_to_string("/proc/meminfo").unwrap_or_default();
     info.lines()

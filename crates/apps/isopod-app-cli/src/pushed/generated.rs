@@ -4,17 +4,27 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use isopod_app_commands::first_up;
 use isopod_app_init::{Options, generate};
+use isopod_app_source::Source;
 use isopod_compose::FILE_NAMES;
 use isopod_docker_cli::output::{sanitize, stderr};
+use isopod_docker_cli::session::Session;
 
-use super::flag_of;
+use super::{flag_of, running_or_last};
+use crate::application::find_record;
 use crate::console::warn;
 
 /// Adds the files before the version is stored, so that every server and every later release has the same
-/// ones. `words` are the flags of its `up`.
-pub(super) fn complete(top: &Path, words: &[String], domain: Option<&str>) -> Result<()> {
+/// ones. `words` are the flags of its `up`. Returns whether it has added any.
+pub(super) async fn complete(
+    session: &Session,
+    source: &Source,
+    top: &Path,
+    words: &[String],
+    domain: Option<&str>,
+) -> Result<bool> {
     let has = |name: &&str| top.join(name).symlink_metadata().is_ok();
     let has_compose_file =
         FILE_NAMES.iter().any(has) || words.iter().any(|it| flag_of(it) == "--file");
@@ -24,13 +34,24 @@ pub(super) fn complete(top: &Path, words: &[String], domain: Option<&str>) -> Re
                 "`deploy init --domain {domain}` has no effect on a project with a compose file or Dockerfile"
             ));
         }
-        return Ok(());
+        return Ok(false);
     }
+
+    // A generated project would replace one that has only lost its file, and remove its other services.
+    let record = find_record(session, &source.name).await?.unwrap_or_default();
+    ensure!(
+        first_up::is_first(&record.releases)
+            || running_or_last(source, &record)?.is_some_and(|it| it.is_generated),
+        "there is no compose file or Dockerfile at the top of the project, and {} was deployed with one: \
+         bring it back, or name the file with `-f PATH`, after `isopod up`, or after `isopod deploy init` \
+         for Git's pushes",
+        source.name
+    );
 
     let options = Options { domain: domain.map(str::to_owned), ..Options::default() };
     let project = generate(top, &options).context("there is no compose file or Dockerfile")?;
     // The deployment reports a project in no known language.
-    let Some(project) = project else { return Ok(()) };
+    let Some(project) = project else { return Ok(false) };
     for (path, text) in project.iter() {
         // This follows no link, and the generator names no directory behind one.
         let written =
@@ -45,5 +66,5 @@ pub(super) fn complete(top: &Path, words: &[String], domain: Option<&str>) -> Re
             "only this server can reach the site: push it with Git, after `isopod deploy init NAME --domain DOMAIN`",
         );
     }
-    Ok(())
+    Ok(true)
 }

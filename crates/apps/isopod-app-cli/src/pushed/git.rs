@@ -127,7 +127,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
 
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
-    let deployment = add_commit(&source, commit, words, preview, &settings)?;
+    let deployment = add_commit(&session, &source, commit, words, preview, &settings).await?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
 
     let outcome = deploy(&session, &source, &deployment).await.map_err(|error| {
@@ -155,7 +155,8 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 /// Stores a commit's files as a version of the source, and returns the deployment of that version.
-fn add_commit(
+async fn add_commit(
+    session: &Session,
     source: &Source,
     commit: &str,
     words: Vec<String>,
@@ -163,10 +164,11 @@ fn add_commit(
     settings: &Settings,
 ) -> Result<Deployment> {
     let version = export(commit)?;
-    super::generated::complete(&version.directory(), &words, settings.domain.as_deref())?;
+    let (top, domain) = (version.directory(), settings.domain.as_deref());
+    let is_generated = super::generated::complete(session, source, &top, &words, domain).await?;
     let version = source.add(version)?;
     let commit = Some(read_commit(Path::new("."), commit)?);
-    Ok(Deployment { version, words, preview, commit })
+    Ok(Deployment { version, words, preview, commit, is_generated })
 }
 
 /// Returns the flags of `up` that the repository's settings ask for.

@@ -84,11 +84,12 @@ async fn deploy_archive(session: &Rc<Session>, flags: &Parsed, words: Vec<String
         commit::archive_commit(std::io::stdin().lock().fill_buf().context("read the archive")?);
     let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
     let name = flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
-    generated::complete(&version.directory(), &words, None)?;
     share(session, &name).await;
     let source = Sources::own()?.open(&name)?;
+    let is_generated =
+        generated::complete(session, &source, &version.directory(), &words, None).await?;
     let version = source.add(version)?;
-    let deployment = Deployment { version, words, preview: None, commit };
+    let deployment = Deployment { version, words, preview: None, commit, is_generated };
     deploy_and_share(session, source, &deployment).await
 }
 
@@ -107,11 +108,10 @@ async fn deploy_again(
     share(session, name).await;
     let source = Sources::own()?.open(name)?;
     let record = application::find_record(session, name).await?.unwrap_or_default();
-    let found =
-        if record.current.is_some() { source.running(&record)? } else { source.pushes()?.last };
-    let mut deployment = found
-        .filter(|it| has_version(&source, it))
-        .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
+    let mut deployment =
+        running_or_last(&source, &record)?
+            .filter(|it| has_version(&source, it))
+            .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
     // The application may have moved to the engine since that push.
     if record.current.is_some() && record.place == Place::Engine {
         deployment
@@ -120,6 +120,11 @@ async fn deploy_again(
     }
     deployment.words.extend(words);
     deploy_and_share(session, source, &deployment).await
+}
+
+/// Returns the deployment that runs if it was pushed here, or the last one if the application is down.
+fn running_or_last(source: &Source, record: &Application) -> Result<Option<Deployment>> {
+    if record.current.is_some() { source.running(record) } else { Ok(source.pushes()?.last) }
 }
 
 /// Reports whether this server has the files of a deployment. Files that cannot be reached cannot be

@@ -20,7 +20,7 @@ use isopod_client::api::apps::BuildStamp;
 use isopod_client::api::optional;
 use isopod_command::output::{short_id, stderr};
 use isopod_compose::{Project, Service};
-use isopod_compose_executor::ProjectLookup;
+use isopod_compose_executor::{ProjectLookup, check_architecture};
 use isopod_docker_types::ImageInspect;
 use isopod_kube_client::{Object, Query};
 use isopod_kube_compose::Target;
@@ -55,6 +55,7 @@ pub(super) async fn prepare(
         // The cluster pins a registry's images by their digests, and every node pulls those itself.
         for service in project.services.values().filter(|it| it.at("build").is_some()) {
             if let Some(id) = promoted_image(promotion, project, service)? {
+                check_architecture(&engine.client, project, service, id).await?;
                 let name = pin(engine, &project.image_of(service), id, registry).await?;
                 target.images.insert(service.name.clone(), name);
             }

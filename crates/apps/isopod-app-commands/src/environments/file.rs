@@ -3,6 +3,7 @@
 use std::path::{Component, Path};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::ssh::{Destination, SCHEME};
 use isopod_compose::normalize_name;
 use isopod_compose_files::{ProjectLookup, find_project};
 
@@ -141,11 +142,37 @@ impl Environment {
             ..ProjectLookup::default()
         };
         lookup.skip.env_files = true;
-        let advice =
-            || format!("cannot load {}, which has no project-name in {FILE_NAME}", self.name);
+        let advice = || {
+            let server = self.servers.first().map_or("", String::as_str);
+            format!(
+                "cannot find the application of {}: give `--host {server} -p APPLICATION` in place of \
+                 --environment, or write its project-name into {FILE_NAME}",
+                self.name
+            )
+        };
         let project = find_project(&lookup).with_context(advice)?.project.name;
 
         Ok(if self.name == PRODUCTION { project } else { format!("{project}-{}", self.name) })
+    }
+
+    /// Fails unless an address is of one of its machines, whatever the account and the port. The file does not
+    /// have the domains at which servers take tokens, so those pass.
+    pub(super) fn check_host(&self, address: &str) -> Result<()> {
+        let machine = |address: &str| {
+            let destination = Destination::parse(address.strip_prefix(SCHEME)?).ok()?;
+            Some(destination.host().to_ascii_lowercase())
+        };
+        let is_own = machine(address)
+            .is_some_and(|it| self.servers.iter().any(|own| machine(own).as_ref() == Some(&it)));
+        let is_domain = address.starts_with("https://") && !address.contains('@');
+        // The message must not repeat the address, which may have a password.
+        ensure!(
+            is_own || is_domain,
+            "the named host is no server of {}, which runs on {}",
+            self.name,
+            self.servers.join(", ")
+        );
+        Ok(())
     }
 
     /// Reports whether both have a server in common, whatever their accounts there.

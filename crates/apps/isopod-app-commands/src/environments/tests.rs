@@ -48,10 +48,77 @@ fn the_flag_becomes_those_of_each_command() {
         ),
         ("down -E staging -p shop", "staging is the application shop-staging, and not shop"),
         ("down -E staging -vp shop", "staging is the application shop-staging, and not shop"),
+        ("fork -E staging", "fork FLAGS"),
+        ("timeline -E staging", "timeline FLAGS"),
         ("down -E", "-E needs the name of an environment"),
         ("down --environment=", "--environment= needs the name of an environment"),
     ] {
         assert_eq!(rewritten(line), expected, "{line}");
+    }
+}
+
+#[test]
+fn an_environment_is_restored_alone() {
+    for flag in ["--project shop", "--volume=a", "--namespace a", "-n a", "--claim a/b"] {
+        let message = rewritten(&format!("restore -E staging {flag}"));
+        assert!(message.contains("restored as a whole"), "{message}");
+    }
+}
+
+#[test]
+fn a_named_host_must_be_the_environments() {
+    for (hosts, is_own) in [
+        ("ssh://ci@A:2222", true),
+        ("https://shop.example", true),
+        ("ssh://ci@b", false),
+        ("ssh://b -H ssh://a", false),
+        ("ssh://a@b", false),
+        ("unix:///run/a", false),
+    ] {
+        let line = rewritten(&format!("up -E staging -H {hosts}"));
+        assert_eq!(line.contains("no server of staging"), !is_own, "{line}");
+    }
+}
+
+#[test]
+fn every_way_to_another_machine_needs_an_environment() {
+    for (flags, variable, expected) in [
+        ("--cluster --kubeconfig k", "", true),
+        ("--cluster", "KUBECONFIG=k", true),
+        ("-d", "KUBECONFIG=k", false),
+        ("-d", "DOCKER_CONTEXT=far", true),
+        ("-d", "DOCKER_CONTEXT=default", false),
+        ("-d", "DOCKER_HOST=tcp://a:2376", true),
+        ("-d", "DOCKER_HOST=unix:///run/a", false),
+        ("-d", "ISOPOD_HOST=https://shop.example", true),
+        ("--host https://shop.example", "", true),
+    ] {
+        let mut words = Vec::from_iter(format!("up {flags}").split(' ').map(str::to_owned));
+        let lookup = |name: &str| variable.strip_prefix(&format!("{name}=")).map(str::to_owned);
+        assert_eq!(
+            Line::of(&mut words).unwrap().names_engine(lookup),
+            expected,
+            "{flags} {variable}"
+        );
+    }
+}
+
+#[test]
+fn a_git_url_is_refused_only_as_a_project() {
+    for (line, is_refused) in [
+        ("down https://example.com/blog.git", true),
+        ("down -v git@example.com:blog", true),
+        ("compose up -d -- https://example.com/blog.git", true),
+        ("up --acme-server https://ca.example -H ssh://ci@a web", false),
+        ("env set URL=https://example.com", false),
+    ] {
+        let mut words = Vec::from_iter(line.split(' ').map(str::to_owned));
+        let checked = operands::check(
+            &Line::of(&mut words).unwrap(),
+            &Environment::default(),
+            Path::new("."),
+        );
+        assert_eq!(checked.is_err(), is_refused, "{line}");
     }
 }
 

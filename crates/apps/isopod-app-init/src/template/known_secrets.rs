@@ -11,6 +11,11 @@ use super::{Template, secret};
 use crate::generate::pattern;
 
 const SECRET_NAME: &str = r"(?i)(?:PASSWORD|PASSWD|_PASS|SECRET|_KEY|KEY_BASE|SALT|SECRET_TOKEN)$";
+/// Variables whose fixed values get a note, even if it is not safe to replace them.
+const NOTED_NAME: &str = "PASSWORD|SECRET|_KEY";
+/// Empty values, switches, paths and values with variables. The dollar signs of a password hash are none.
+const NOT_NOTED: &str =
+    r"^(?i:true|false|yes|no|on|off|none|null)?$|^\.?/|\$\{|(?:^|[^$\w])\$[A-Z_][A-Z0-9_]*\b";
 /// Variables that may hold a secret, and not always do.
 const CREDENTIAL_NAME: &str = "(?i)(?:PASS|PW|PWD|SECRET|AUTH|TOKEN|KEY|CREDENTIALS?)$";
 /// Keys that are half of a pair, or that somebody else issues.
@@ -30,7 +35,7 @@ const TOKEN_PREFIX: &str = "eyJ";
 impl Template {
     /// Generates a secret for each known one. Those that cannot be replaced everywhere stay, with a note.
     pub(super) fn replace_known_secrets(&mut self) {
-        let known = self.known_secrets();
+        let known = self.values_of(SECRET_NAME, NO_SECRET);
         let has_token = known.keys().any(|value| value.starts_with(TOKEN_PREFIX));
         let foreign = pattern(FOREIGN_NAME);
 
@@ -48,14 +53,16 @@ impl Template {
             }
         }
 
+        kept.extend(self.values_of(NOTED_NAME, NOT_NOTED).into_values().flatten());
         if !kept.is_empty() {
             let names = Vec::from_iter(kept).join(", ");
             self.notes.push(format!("anybody can read these values in the catalogue, so set your own before `up`: {names}"));
         }
     }
 
-    /// Returns the names that have each value: as a setting, in `environment`, or as a default.
-    fn known_secrets(&mut self) -> BTreeMap<String, BTreeSet<String>> {
+    /// Returns the names that have each value: as a setting, in `environment`, or as a default. The patterns
+    /// choose the names, and leave out values.
+    fn values_of(&mut self, names: &str, left_out: &str) -> BTreeMap<String, BTreeSet<String>> {
         let mut pairs = Vec::from_iter(self.values.clone());
         for (_, service) in children(&mut self.compose, "services") {
             let environment = children(service, "environment").into_iter();
@@ -69,10 +76,10 @@ impl Template {
             pairs.extend(defaults.map(|it| (it[1].to_owned(), it[2].to_owned())));
         });
 
-        let (secret_name, no_secret) = (pattern(SECRET_NAME), pattern(NO_SECRET));
+        let (names, left_out) = (pattern(names), pattern(left_out));
         let mut known = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, value) in pairs {
-            if secret_name.is_match(&name) && !no_secret.is_match(&value) {
+            if names.is_match(&name) && !left_out.is_match(&value) {
                 known.entry(value).or_default().insert(name);
             }
         }

@@ -275,6 +275,8 @@ fn the_secrets_that_a_catalogue_spells_out_are_replaced() {
       - DATABASE_URL=postgres://postgres:postgres@db/postgres
       - CACHE_PASSWORD=hunter2
       - VAPID_PRIVATE_KEY=half-of-a-pair
+      - JWT_SECRET_REFRESH=refresh-me
+      - ADMIN_PASSWORD_HASH=$$2b$$10$$ABC.def
       - ALLOW_EMPTY_PASSWORD=yes
       - TLS_KEY=/etc/tls/key
   db:
@@ -288,7 +290,12 @@ fn the_secrets_that_a_catalogue_spells_out_are_replaced() {
 "#;
     let (directory, shown) = convert(&[("app.yaml", template)], "--template app");
     let shown = shown.unwrap();
-    assert_has(&shown, &["before `up`: CACHE_PASSWORD, MYSQL_PASSWORD, VAPID_PRIVATE_KEY\n"]);
+    assert_has(
+        &shown,
+        &[
+            "before `up`: ADMIN_PASSWORD_HASH, CACHE_PASSWORD, JWT_SECRET_REFRESH, MYSQL_PASSWORD, VAPID_PRIVATE_KEY\n",
+        ],
+    );
     let (project, secrets) = load_with_secrets(&directory, &shown);
     let [app, db] = ["app", "db"].map(|name| &project.services[name]);
     let variable = |name: &str| app.text(&format!("environment.{name}")).unwrap();

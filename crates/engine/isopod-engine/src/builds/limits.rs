@@ -24,12 +24,20 @@ const MEMORY_MIN_BYTES: u64 = 32 << 20;
 /// A build leaves a tenth of the disk free, but no more than this.
 const SPARED_MAX_BYTES: u64 = 2 << 30;
 const SPARED_INODES: u64 = 10_000;
+/// The services write too, so a smaller loss of free space is not put down to the build.
+const LOSS_MIN_BYTES: u64 = 256 << 20;
+const LOSS_MIN_INODES: u64 = 10_000;
 /// The speed of a fast disk. The next look at the free space comes before that could use it up.
 const WRITTEN_BYTES_PER_MS: u64 = 2 << 20;
 const INTERVAL_MAX_MS: u64 = 200;
 
 /// Limits a step. Returns its limit of memory, unless the build has chosen one or the host has none.
-pub(super) fn confine(step: &mut HostConfig, host: &Host, available_bytes: u64) -> Option<u64> {
+pub(super) fn confine(
+    step: &mut HostConfig,
+    host: &Host,
+    available_bytes: u64,
+    free_swap_bytes: u64,
+) -> Option<u64> {
     step.oom_score_adj = OOM_SCORE_ADJ;
     let Resources { cpu_shares, blkio_weight, memory_bytes, memory_swap_bytes, .. } =
         &mut step.resources;
@@ -46,6 +54,8 @@ pub(super) fn confine(step: &mut HostConfig, host: &Host, available_bytes: u64) 
     // The rest is for the services to grow into, and for their files in the page cache.
     let limit_bytes = (available_bytes / 4 * 3).max(MEMORY_MIN_BYTES);
     *memory_bytes = limit_bytes.cast_signed();
+    // This is memory and swap together. Its default, twice the limit, would leave a large swap file unused.
+    *memory_swap_bytes = (limit_bytes + free_swap_bytes / 4 * 3).cast_signed();
     Some(limit_bytes)
 }
 
@@ -81,11 +91,16 @@ pub(super) async fn watch_disk(data_root: &Path) -> Error {
     }
 }
 
-/// Returns the bytes and inodes that must stay free. A disk that is short of those already still allows
-/// a small build, which may be the fix.
+/// Returns the bytes and inodes that must stay free. A build is stopped only below the reserve, and only
+/// after a large loss: half of what was free, and no less than the minimum. So a disk that is short already
+/// still allows a small build, which may be the fix.
 fn spared_of(start: DiskSpace) -> (u64, u64) {
-    let bytes = (start.total_bytes / 10).min(SPARED_MAX_BYTES).min(start.free_bytes / 2);
-    (bytes, SPARED_INODES.min(start.free_inodes / 2))
+    let after_large_loss = |free: u64, loss_min: u64| free.saturating_sub(loss_min).min(free / 2);
+    let reserve_bytes = (start.total_bytes / 10).min(SPARED_MAX_BYTES);
+    (
+        reserve_bytes.min(after_large_loss(start.free_bytes, LOSS_MIN_BYTES)),
+        SPARED_INODES.min(after_large_loss(start.free_inodes, LOSS_MIN_INODES)),
+    )
 }
 
 #[cfg(test)]
@@ -104,11 +119,32 @@ mod tests {
         ] {
             let mut step = HostConfig::default();
             (step.resources.cpu_shares, step.resources.memory_bytes) = (own, own);
-            confine(&mut step, host, available_mib << 20);
+            confine(&mut step, host, available_mib << 20, 0);
 
             assert_eq!((step.resources.cpu_shares, step.resources.memory_bytes), expected);
             assert_eq!((step.oom_score_adj, step.resources.blkio_weight), (OOM_SCORE_ADJ, 0));
         }
+    }
+
+    #[test]
+    fn a_step_may_use_most_of_the_free_swap() {
+        let host = Host { memory: true, ..Host::default() };
+        for (swap_mib, expected_mib) in [(0, 300), (4000, 3300)] {
+            let mut step = HostConfig::default();
+            confine(&mut step, &host, 400 << 20, swap_mib << 20);
+            assert_eq!(step.resources.memory_swap_bytes, expected_mib << 20);
+        }
+    }
+
+    #[test]
+    fn a_small_loss_on_a_full_disk_stops_no_build() {
+        let space = |free_mib: u64, free_inodes| DiskSpace {
+            total_bytes: 10 << 30,
+            free_bytes: free_mib << 20,
+            free_inodes,
+        };
+        assert_eq!(spared_of(space(300, 12_000)), (44 << 20, 2000));
+        assert_eq!(spared_of(space(100, 5000)), (0, 0));
     }
 
     #[test]

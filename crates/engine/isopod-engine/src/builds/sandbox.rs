@@ -42,7 +42,12 @@ impl Sandboxes for StepRunner {
         let place = StepDirectories::make(&self.service.config, sandbox.id).map_err(text)?;
         let mut record = self.record(&sandbox).map_err(text)?;
         let limit_bytes = self.service.specs.host_of_services().and_then(|host| {
-            limits::confine(&mut record.host, host, crate::host::available_memory())
+            limits::confine(
+                &mut record.host,
+                host,
+                crate::host::available_memory(),
+                crate::host::free_swap(),
+            )
         });
         let joined =
             self.runtime.block_on(self.service.networks.join_step(&mut record)).map_err(text)?;

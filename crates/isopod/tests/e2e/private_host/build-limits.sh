@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # A build that takes all memory, and one that fills the disk, fail with their cause while a service works on.
-# The machine seems to have 160 MiB of memory to spare, and its disk has 400 MiB.
+# The machine seems to have 160 MiB of memory to spare and no swap, and its disk has 400 MiB.
 mount -t tmpfs -o size=400m,mode=755 none /var/lib
-sed 's/^MemAvailable:.*/MemAvailable: 163840 kB/' /proc/meminfo >/run/meminfo
+sed 's/^MemAvailable:.*/MemAvailable: 163840 kB/; s/^SwapFree:.*/SwapFree: 0 kB/' /proc/meminfo >/run/meminfo
 mount --bind /run/meminfo /proc/meminfo
 build() { printf 'FROM demo\nRUN %s\n' "$1" | isopod build --no-cache --progress plain "${@:2}" - 2>&1; }
 # refused TEXT STEP [FLAG...]: succeeds if the build fails, and says TEXT.

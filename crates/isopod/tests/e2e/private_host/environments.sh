@@ -16,7 +16,7 @@ says() { "${@:2}" >said 2>&1 </dev/null && grep -F -- "$1" said || { cat said >&
 image() { isopod -H "ssh://$1" inspect --format '{{.Image}}' "$2"; }
 
 isopod import rootfs.tar demo
-mkdir -p shop/web && cd shop || exit
+mkdir -p shop/web shop/blog/posts && cd shop || exit
 git init -q
 printf 'said\ndata\n' >.gitignore
 cat >.isopod-servers <<'TEXT'
@@ -50,9 +50,14 @@ services:
   web:
     <<: *box
     build: web
+    pull_policy: build
     command: sleep 9999
     environment: {STAGE: "${STAGE:?}"}
 YAML
+echo 'services: {blog: {image: demo}}' >blog/compose.yaml
+echo 'services: {web: {platform: linux/s390x}}' >foreign.yaml
+echo 'services: {web: {command: "false", restart: "no"}}' >failing.yaml
+echo 'services: {db: {pull_policy: always}}' >pulling.yaml
 commit first
 
 # No command guesses an environment.
@@ -62,6 +67,12 @@ for line in up down releases 'env ls' status 'up --host ssh://near' 'compose --h
 done
 fails 'there is no environment "live"' client down -E live
 fails 'and not shop' client down -E staging -p shop
+for other in blog/ '-v blog/posts' '--project-directory blog' '-f blog/compose.yaml'; do
+    # shellcheck disable=SC2086
+    fails 'is another project' client down -E production $other
+done
+fails 'no server of staging' client up -E staging --host ssh://ci@far
+ISOPOD_HOST=ssh://far fails 'no server of staging' client up -E staging
 fails 'deploy staging first' client promote --from staging --to production
 
 says 'Environment staging: shop-staging on ssh://near' client up -E staging
@@ -69,12 +80,25 @@ is 'one staging' inside staging web 'echo $(cat /version) $STAGE'
 says 'Environment production: shop on ssh://near' client --environment production up
 [ "$(inside staging db 'echo $SECRET')" != "$(inside production db 'echo $SECRET')" ]
 is started inside production db 'cat /data/rows'
+ISOPOD_HOST=ssh://me@near says 'shop-staging on ssh://me@near' client releases -E staging
+
+# A broken file does not hide the way to an application.
+echo '[' >>compose.yaml
+fails '--host ssh://near -p APPLICATION' client rollback -E production -p shop
+client releases --host ssh://near -p shop
+git checkout -q compose.yaml
 
 # Production gets the image that staging runs, and keeps its variables, its data and its database's container.
 echo two >web/version
 commit second
 fails 'git checkout' client promote --from staging --to production
-client up -E staging
+client up -E staging web
+
+# Neither a one-off command nor a failed promotion runs or names the new code in production.
+is one isopod compose run -E production --rm -T web cat /version </dev/null
+fails 'runs on linux/s390x here' client promote --from staging --to production -f compose.yaml -f foreign.yaml
+fails 'web' client promote --from staging --to production -f compose.yaml -f failing.yaml
+is "$(image near shop-web-1)" isopod image inspect --format '{{.Id}}' shop-web
 says 'shop-web-1' client promote --from staging --to production --dry-run
 is one inside production web 'cat /version'
 # The full program needs the engine's API, which a limited key does not get.
@@ -82,6 +106,7 @@ is one inside production web 'cat /version'
 says 'Promoting release 2 of staging' client promote --from staging --to production "${key[@]}"
 is 0 awk '/[Bb]uilding/ { count++ } END { print count + 0 }' said
 is "$(image near shop-staging-web-1)" image near shop-web-1
+is "$(image near shop-web-1)" isopod image inspect --format '{{.Id}}' shop-web
 is 'two production' inside production web 'echo $(cat /version) $STAGE'
 is started inside production db 'cat /data/rows'
 says 'promote shop-staging release 2: changed web' client releases -E production
@@ -94,13 +119,14 @@ is "$(image near shop-staging-web-1)" image far shop-web-1
 echo three >web/version
 commit third
 client up -E staging
-says 'Sending 1 of 2 layers' client promote --from staging --to overseas
+# No registry has the database's image, so a pull would fail.
+says 'Sending 1 of 2 layers' client promote --from staging --to overseas -f compose.yaml -f pulling.yaml
 is 'three production' inside overseas web 'echo $(cat /version) $STAGE'
 is started inside overseas db 'cat /data/rows'
 
 # The review sees a promotion as any other release.
 git checkout -q HEAD~2
-fails 'lacks the commit' client promote --from production --to overseas
+fails 'lacks the commit' client promote --from production --to overseas -f compose.yaml -f pulling.yaml
 is three inside overseas web 'cat /version'
 
 says 'the whole server ssh://far' client apps -E overseas

@@ -25,6 +25,17 @@ is unless-stopped isopod inspect --format '{{.HostConfig.RestartPolicy.Name}}' s
 isopod proxy ls | grep shop.test
 is 'README index.html' xargs < <(git -C ~/shop.git ls-tree --name-only main)
 
+# A generated project stays one. A project that has lost its own compose file is not replaced.
+echo two >index.html && git commit -qam two
+git push server:shop main
+is two page shop
+isopod init --write --domain shop.test </dev/null
+git add -A && git commit -qm own
+git push server:shop main
+git rm -q --ignore-unmatch compose.yaml Dockerfile .dockerignore && git commit -qm lost
+fails 'shop was deployed with one' git push server:shop main
+fails 'shop was deployed with one' sh -c 'git archive HEAD | isopod up -p shop -'
+
 # A local `up` sees an edit of the source.
 mkdir ../draft && cd ../draft || exit
 echo one >index.html
