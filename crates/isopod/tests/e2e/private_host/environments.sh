@@ -97,7 +97,7 @@ client up -E staging web
 # Neither a one-off command nor a failed promotion runs or names the new code in production.
 is one isopod compose run -E production --rm -T web cat /version </dev/null
 fails 'runs on linux/s390x here' client promote --from staging --to production -f compose.yaml -f foreign.yaml
-fails 'web' client promote --from staging --to production -f compose.yaml -f failing.yaml
+fails 'exited' client promote --from staging --to production -f compose.yaml -f failing.yaml
 is "$(image near shop-web-1)" isopod image inspect --format '{{.Id}}' shop-web
 says 'shop-web-1' client promote --from staging --to production --dry-run
 is one inside production web 'cat /version'
