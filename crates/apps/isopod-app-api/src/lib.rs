@@ -18,6 +18,7 @@ mod checkpoint;
 mod event;
 mod problem;
 mod reads;
+pub mod timeline;
 pub mod upload;
 
 pub use caller::{CALLER_HEADER, Caller, Role};

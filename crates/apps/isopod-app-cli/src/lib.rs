@@ -58,6 +58,8 @@ pub const COMMANDS: &[&Command] = &[
     &rollback::ROLLBACK,
     &plain::RELEASES,
     &plain::CHECKPOINTS,
+    &plain::TIMELINE,
+    &plain::SEARCH_LOGS,
     &plain::APPS,
     &plain::TRASH_LIST,
     &plain::TRASH_RESTORE,

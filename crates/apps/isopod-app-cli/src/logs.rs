@@ -49,6 +49,7 @@ pub(super) static LOGS: Command = Command {
     names: &["compose logs"],
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Show the logs of services",
+    details: "With --grep or --regex it searches the last 30 days: see `isopod search-logs --help`.",
     examples: &[
         ("compose logs -f --tail 10 web", "Show the last ten lines of a service and follow"),
         ("compose logs --history --since 12h", "Include the containers of earlier releases"),

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::Change;
-use isopod_app_commands::{apps, checkpoints, jobs, releases, trash};
+use isopod_app_commands::{apps, checkpoints, jobs, logs, releases, timeline, trash};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::Command;
 use isopod_docker_cli::session::Session;
@@ -22,6 +22,14 @@ pub(super) static RELEASES: Command =
 
 pub(super) static CHECKPOINTS: Command = checkpoints::CHECKPOINTS.with_action(|session, flags| {
     Box::pin(async move { checkpoints::run(&application(&session, &flags).await?).await })
+});
+
+pub(super) static TIMELINE: Command = timeline::TIMELINE.with_action(|session, flags| {
+    Box::pin(async move { timeline::run(&application(&session, &flags).await?).await })
+});
+
+pub(super) static SEARCH_LOGS: Command = logs::SEARCH.with_action(|session, flags| {
+    Box::pin(async move { logs::search(&application(&session, &flags).await?).await })
 });
 
 pub(super) static TRASH_LIST: Command = trash::LIST.with_action(|session, flags| {

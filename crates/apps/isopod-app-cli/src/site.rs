@@ -6,6 +6,7 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::timeline::Question;
 use isopod_app_api::{
     App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList,
     VariableSummary, Verdict,
@@ -137,6 +138,16 @@ impl Backend for Router<'_> {
         match self.route(name, None).await? {
             Route::Server(scope) => Ok(self.server.jobs(name, &scope).await?),
             route => reads::jobs(&self.session.client, route.on_cluster(), name).await,
+        }
+    }
+
+    async fn ask<Q: Question>(&self, name: &str, question: &Q) -> Result<Q::Answer> {
+        match self.route(name, None).await? {
+            Route::Server(scope) => Ok(self.server.ask(name, question, &scope).await?),
+            Route::Cluster(_) => bail!(
+                "only a server of the cluster answers this: use --host, without a kubeconfig of your own"
+            ),
+            Route::Engine => bail!("this engine or socket keeps no timeline and no logs to search"),
         }
     }
 

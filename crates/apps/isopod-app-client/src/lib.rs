@@ -25,6 +25,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
+use isopod_app_api::timeline::Question;
 use isopod_app_api::{
     App, AppList, CALLER_HEADER, Caller, CheckpointList, Code, Output, Problem, Scope, TrashList,
     VERSION_HEADER, VariableSummary, WARNING_HEADER,
@@ -129,6 +130,23 @@ impl<'a> Client<'a> {
     /// Lists an application's checkpoints.
     pub async fn checkpoints(&self, name: &str, scope: &Scope) -> Result<CheckpointList, Error> {
         self.get(&path(name, "/checkpoints", scope)).await
+    }
+
+    /// Asks about an application's past.
+    pub async fn ask<Q: Question>(
+        &self,
+        name: &str,
+        question: &Q,
+        scope: &Scope,
+    ) -> Result<Q::Answer, Error> {
+        let mut path = path(name, &format!("/{}", Q::ROUTE), scope);
+        for (name, value) in serde_json::to_value(question)?.as_object().into_iter().flatten() {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            if !value.is_null() {
+                path += &format!("&{name}={}", percent::encode(text, b""));
+            }
+        }
+        self.get(&path).await
     }
 
     /// Lists the trash.

@@ -53,7 +53,7 @@ pub use deployed::{Deployed, Reach, Survey};
 pub use exec::Exec;
 pub use firewall::BlockedIngress;
 pub use lifecycle::Selection;
-pub use logs::{LogRequest, print as print_logs};
+pub use logs::{LogRequest, print as print_logs, read as read_logs};
 pub use moving::{MOVE, ask, nodes, run_moves};
 pub use one_off::{Overrides, run as run_one_off};
 pub use processes::COMMANDS as PROJECT_COMMANDS;

@@ -1,6 +1,6 @@
 //! `compose logs` for a project on a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use isopod_diagnosis::{EXCERPT_SOURCE_LINES, Excerpt};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::Selection;
+use isopod_log_archive::{Selection, header};
 
 use super::Deployed;
 use super::compose::warn;
@@ -31,6 +31,8 @@ const EXCERPT_SOURCE_BYTES: usize = 4 << 20;
 /// The interval at which `--follow` looks for pods that have started.
 const NEW_POD_POLL: Duration = Duration::from_secs(1);
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The end of a running pod's log that a search reads.
+const POD_LINES_MAX: usize = 100_000;
 
 /// The part of a log to print.
 #[derive(Clone, Copy, Default)]
@@ -114,27 +116,91 @@ pub async fn print(deployed: &Deployed, request: &LogRequest<'_>) -> Result<()> 
     }
 }
 
-/// Prints the lines of the project's removed pods, which their nodes keep.
-async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
-    let client = &deployed.connection.client;
-    let since = query(&[("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default())]);
+/// Returns the lines of a project's present and removed pods as text for [`isopod_log_archive::parse`],
+/// and a sentence for each node or pod that did not answer. The text names the `services` as the
+/// project does.
+pub async fn read(
+    deployed: &Deployed,
+    services: &BTreeSet<String>,
+    since: Option<Timestamp>,
+) -> Result<(Vec<u8>, Vec<String>)> {
+    let (stored, mut gaps) = read_stored(deployed, since).await?;
+    let names = BTreeMap::from_iter(services.iter().map(|name| (object_name(name), name)));
+    let mut text = Vec::new();
+    let mut add = |service: &str, pod: &str, time: Timestamp, is_stderr: bool, line: &[u8]| {
+        let stream = if is_stderr { "stderr" } else { "stdout" };
+        let start = format!("{}{} {stream} ", header(service, pod), time.rfc3339_nanos());
+        text.extend([start.as_bytes(), line, b"\n"].concat());
+    };
+    for line in isopod_log_archive::parse(&stored)? {
+        let service = names.get(line.service).map_or(line.service, |name| name.as_str());
+        add(service, line.container, line.time, line.is_stderr, line.text);
+    }
+
+    let mut pods = deployed.containers().await?;
+    pods.retain(|pod| pod.state != "pending" && !pod.is_one_off());
+    let answers = join_all(pods.iter().map(|pod| read_pod(deployed, &pod.id, since))).await;
+    for (pod, answer) in pods.iter().zip(answers) {
+        let log = answer.unwrap_or_else(|error| {
+            gaps.push(format!("the log of {} is missing: {error:#}", pod.id));
+            Vec::new()
+        });
+        let lines = Vec::from_iter(log.split(|byte| *byte == b'\n').map(split_time));
+        if lines.len() > POD_LINES_MAX {
+            gaps.push(format!("only the last {POD_LINES_MAX} lines of {} were read", pod.id));
+        }
+        for (time, line) in lines.into_iter().filter_map(|(time, line)| Some((time?, line))) {
+            add(pod.service(), &pod.id, time, false, line);
+        }
+    }
+    Ok((text, gaps))
+}
+
+async fn read_pod(deployed: &Deployed, pod: &str, since: Option<Timestamp>) -> Result<Vec<u8>> {
+    let parameters = query(&[
+        ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
+        ("tailLines", &POD_LINES_MAX.to_string()),
+        ("timestamps", "true"),
+    ]);
+    let path = Resource::PODS.path(&Key::new(&deployed.query.namespace, pod));
+    get(deployed, &format!("{path}/log{parameters}")).await
+}
+
+/// Returns the lines of the project's removed pods, and a sentence for each node that did not answer.
+async fn read_stored(
+    deployed: &Deployed,
+    since: Option<Timestamp>,
+) -> Result<(Vec<u8>, Vec<String>)> {
+    let since = query(&[("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default())]);
     let route = format!("logArchive/{}/{}", deployed.query.namespace, label_value(&deployed.name));
     let read = async |node: &str| {
-        let path = format!("/api/v1/nodes/{node}/proxy/{route}{since}");
-        let response = client.request(Method::GET, &path, HeaderMap::new(), Bytes::new());
-        let response = tokio::time::timeout(NODE_TIMEOUT, response).await??;
-        anyhow::Ok(response.into_body().bytes().await?)
+        get(deployed, &format!("/api/v1/nodes/{node}/proxy/{route}{since}")).await
     };
 
-    let nodes = client.list(&Resource::NODES, &Query::default()).await?;
+    let nodes = deployed.connection.client.list(&Resource::NODES, &Query::default()).await?;
     let answers = join_all(nodes.iter().map(|node| read(node.name()))).await;
-    let mut stored = Vec::new();
+    let (mut stored, mut gaps) = (Vec::new(), Vec::new());
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
             Ok(text) => stored.extend(text),
-            Err(error) => warn(format!("the logs on {} are missing: {error:#}", node.name())),
+            Err(error) => gaps.push(format!("the logs on {} are missing: {error:#}", node.name())),
         }
     }
+    Ok((stored, gaps))
+}
+
+/// Returns the body of an answer that a node gives.
+async fn get(deployed: &Deployed, path: &str) -> Result<Vec<u8>> {
+    let response =
+        deployed.connection.client.request(Method::GET, path, HeaderMap::new(), Bytes::new());
+    let response = tokio::time::timeout(NODE_TIMEOUT, response).await??;
+    Ok(response.into_body().bytes().await?)
+}
+
+/// Prints the lines of the project's removed pods, which their nodes keep.
+async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
+    let (stored, gaps) = read_stored(deployed, range.since).await?;
+    gaps.into_iter().for_each(warn);
 
     let selection = Selection {
         services: request.services.iter().map(|service| object_name(service)).collect(),

@@ -13,6 +13,9 @@ pub static PROJECT: &[Flag] = &project_flags(' ', ' ');
 /// The same for `up`, `down` and `watch`, which also exist without a `compose` to put them after.
 pub static PROJECT_WITH_SHORT_FORMS: &[Flag] = &project_flags('f', 'p');
 
+/// The same for a search in logs, where `-f` would be taken for `--follow`.
+pub static PROJECT_WITH_SHORT_NAME: &[Flag] = &project_flags(' ', 'p');
+
 const fn project_flags(file: char, name: char) -> [Flag; 9] {
     [
         boolean("all-resources", ' ', "Include the networks and volumes that no service uses"),
@@ -108,8 +111,13 @@ pub static HOST: &[Flag] = &[text("host", 'H', "Engine to connect to, such as ss
 /// `--output`
 pub static OUTPUT: &[Flag] = &[text("output", 'o', "Output format: table or json")];
 
-/// Moves the flags between `compose` and its command behind the command, in their long form.
+/// Returns a command line in the form that the tables of commands describe.
 pub fn rewrite(words: &[String]) -> Vec<String> {
+    crate::logs::rewrite(move_compose_flags(words))
+}
+
+/// Moves the flags between `compose` and its command behind the command, in their long form.
+fn move_compose_flags(words: &[String]) -> Vec<String> {
     let Some("compose") = words.first().map(String::as_str) else { return words.to_vec() };
     let mut flags = Vec::new();
     let mut rest = words[1..].iter();
@@ -205,6 +213,13 @@ pub fn wants_json(flags: &Parsed) -> Result<bool> {
     }
 }
 
+/// Returns the value of a flag that counts something.
+pub(crate) fn count<T: std::str::FromStr>(flags: &Parsed, name: &str) -> Result<Option<T>> {
+    let parse =
+        |text: &str| text.parse().map_err(|_| anyhow!("--{name} must be a positive number"));
+    flags.get(name).map(parse).transpose()
+}
+
 /// Reads `SERVICE=COUNT`.
 pub fn parse_scale(text: &str) -> Result<(String, u32)> {
     let parsed =
@@ -238,6 +253,9 @@ mod tests {
             ("compose -Hssh://a -p x ls", "compose ls --host=ssh://a"),
             ("compose -f", "compose -f"),
             ("ps -a", "ps -a"),
+            ("logs --grep=x web", "search-logs --grep=x web"),
+            ("compose -p a logs --regex x", "search-logs --project-name=a --regex x"),
+            ("exec web logs --grep x", "exec web logs --grep x"),
         ] {
             assert_eq!(rewritten(line), expected);
         }

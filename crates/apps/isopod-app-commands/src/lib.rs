@@ -13,12 +13,15 @@ mod env_file;
 pub mod flags;
 pub mod jobs;
 pub mod lifecycle;
+pub mod logs;
 pub mod named_files;
 pub mod passwords;
 pub mod releases;
 pub mod rollback;
 pub mod servers;
 mod site;
+pub mod timeline;
+mod times;
 pub mod trash;
 pub mod variables;
 

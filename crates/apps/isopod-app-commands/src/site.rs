@@ -6,6 +6,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app::Place;
+use isopod_app_api::timeline::Question;
 use isopod_app_api::{
     App, AppList, Change, CheckpointList, Code, Event, EventKind, Output, Request, TrashList,
     VariableSummary, Verdict,
@@ -35,6 +36,8 @@ pub trait Backend {
     async fn checkpoints(&self, name: &str) -> Result<CheckpointList>;
     /// Lists the scheduled services.
     async fn jobs(&self, name: &str) -> Result<Vec<JobHistory>>;
+    /// Asks about an application's past.
+    async fn ask<Q: Question>(&self, name: &str, question: &Q) -> Result<Q::Answer>;
     /// Submits a change, and passes its events on. A failed change is a verdict.
     async fn change(&self, request: Request, on_event: &mut dyn FnMut(&Event)) -> Result<Verdict>;
 }

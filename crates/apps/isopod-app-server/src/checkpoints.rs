@@ -40,7 +40,7 @@ pub(crate) fn give_way(data_root: &Path) -> Result<()> {
 }
 
 /// A lasting failure is logged once.
-async fn repeat(
+pub(crate) async fn repeat(
     interval: Duration,
     action: &str,
     mut work: impl AsyncFnMut() -> Result<()>,

@@ -12,7 +12,9 @@
 mod authorize;
 pub mod changes;
 pub mod checkpoints;
+mod collector;
 mod operations;
+mod past;
 pub mod place;
 pub mod reads;
 mod routes;

@@ -4,6 +4,7 @@ mod answer;
 mod apps;
 mod checkpoints;
 mod operations;
+mod past;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -35,6 +36,9 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
         .routes(routes!(checkpoints::checkpoints))
+        .routes(routes!(past::timeline))
+        .routes(routes!(past::logs))
+        .routes(routes!(past::comparison))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))

@@ -68,6 +68,12 @@ async fn serve(machine: Machine) -> Result<()> {
     let listener = UnixListener::bind(SITE_SOCKET).context("cannot listen")?;
     std::io::stdout().write_all(b"\n").context("cannot tell the engine")?;
 
+    // Its syncs must not hold up the streams of events.
+    let shared = Arc::clone(&queue);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let collect = move || runtime.block_on(shared.collector.attend(&shared.machine.data_root));
+    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(collect)?;
+
     for (stored, header) in queue.unfinished() {
         tokio::spawn(Arc::clone(&queue).attend(stored, header));
     }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app::{Author, Message, OPERATIONS_DIRECTORY, Place};
+use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_app_api::{Change, Code, EventKind, Problem, Request, Verdict};
 use isopod_app_cluster::console::{self, Channel, Console};
 use isopod_app_service::Requester;
@@ -21,6 +22,7 @@ use isopod_command::output::{ago, sanitize};
 use isopod_compose::jobs::Run;
 use isopod_daemon::log;
 use isopod_release::{Audience, Directories};
+use isopod_timeline::Store;
 use tracing::Instrument;
 
 use self::capture::Capture;
@@ -101,6 +103,7 @@ fn run(arguments: &[OsString], deployer: Deployer) -> Result<()> {
             tracing::debug!(parent: &span, code = ?problem.code, "the operation has failed")
         }
     }
+    worker.note_action(&verdict);
     Ok(lock(&worker.events).finish(&worker.stored, &verdict)?)
 }
 
@@ -198,6 +201,29 @@ impl Worker {
         let directories =
             Directories { data_root: &machine.data_root, run_directory: &run_directory };
         changes::on_engine(directories, request, caller, requester, self).await
+    }
+
+    /// Adds a person's command to the application's timeline. Its terms may hold secrets, and are left out.
+    fn note_action(&self, verdict: &Verdict) {
+        let Self { header: Header { author, application, machine, .. }, request, .. } = self;
+        let is_routine = matches!(&request.change, Change::TakeCheckpoint(terms) if terms.hourly);
+        if request.is_dry_run || is_routine {
+            return;
+        }
+
+        let mut text = format!("{} ran {}", author.name, author.command);
+        text.extend(request.change.services().iter().map(|service| format!(" {service}")));
+        let event = TimelineEvent {
+            time_s: Timestamp::parse(&author.time).unwrap_or_else(|_| Timestamp::now()).seconds(),
+            kind: TimelineEventKind::Action,
+            text: if verdict.problem.is_some() { text + ", which failed" } else { text },
+            is_problem: verdict.problem.is_some(),
+            operation: Some(self.stored.id.clone()),
+            ..TimelineEvent::default()
+        };
+        if let Err(error) = Store::of(&machine.data_root).note(application, event) {
+            tracing::warn!(%error, "cannot add the command to the timeline");
+        }
     }
 
     /// Stores an event, after the output that precedes it.

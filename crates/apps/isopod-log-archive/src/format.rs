@@ -1,4 +1,4 @@
-//! The text of stored logs. Several of them may follow each other.
+//! The text in which stored logs travel, and in which isopod 0.3 stored them. Several may follow each other.
 //!
 //! ```text
 //! isopod-log 1 SERVICE CONTAINER
@@ -11,45 +11,12 @@ use isopod_base::times::Timestamp;
 
 const MAGIC: &str = "isopod-log";
 const VERSION: &str = "1";
-/// The size of the end of a container's log that is stored.
-const LOG_BYTES_MAX: usize = 4 << 20;
 
-/// The end of one container's log, on its way to the archive.
-#[derive(Debug)]
-pub struct Log {
-    header: String,
-    lines: Vec<u8>,
-}
-
-impl Log {
-    /// Starts the log of a container. The names have no white space in either target.
-    #[must_use]
-    pub fn new(service: &str, container: &str) -> Self {
-        let word = |name: &str| name.replace(char::is_whitespace, "_");
-        let header = format!("{MAGIC} {VERSION} {} {}\n", word(service), word(container));
-        Self { header, lines: Vec::new() }
-    }
-
-    /// Adds lines of the form `TIME STREAM TEXT`, or a part of one.
-    pub fn extend(&mut self, bytes: &[u8]) {
-        self.lines.extend_from_slice(bytes);
-        if self.lines.len() > 2 * LOG_BYTES_MAX {
-            self.drop_oldest();
-        }
-    }
-
-    fn drop_oldest(&mut self) {
-        let Some(surplus) = self.lines.len().checked_sub(LOG_BYTES_MAX) else { return };
-        let rest_of_line = self.lines[surplus..].iter().position(|byte| *byte == b'\n');
-        self.lines.drain(..rest_of_line.map_or(self.lines.len(), |it| surplus + it + 1));
-    }
-
-    /// Returns the text to store, unless the container printed nothing.
-    pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
-        self.drop_oldest();
-        let end: &[u8] = if *self.lines.last()? == b'\n' { b"" } else { b"\n" };
-        Some([self.header.as_bytes(), &self.lines, end].concat())
-    }
+/// Returns the line that precedes a container's lines. The names have no white space in either target.
+#[must_use]
+pub fn header(service: &str, container: &str) -> String {
+    let word = |name: &str| name.replace(char::is_whitespace, "_");
+    format!("{MAGIC} {VERSION} {} {}\n", word(service), word(container))
 }
 
 /// A stored line.
@@ -92,7 +59,7 @@ pub fn parse(stored: &[u8]) -> Result<Vec<Line<'_>>, UnknownFormat> {
             source = Some(parse_header(text).ok_or(UnknownFormat)?);
             continue;
         }
-        // The cut at the size limit may leave the rest of a very long line, which has no time.
+        // A cut at a size limit may leave the rest of a very long line, which has no time.
         lines.extend(parse_line(source.ok_or(UnknownFormat)?, text));
     }
     lines.sort_by_key(|line| line.time);
@@ -106,7 +73,10 @@ fn parse_header(text: &[u8]) -> Option<(&str, &str)> {
     }
 }
 
-fn parse_line<'a>((service, container): (&'a str, &'a str), text: &'a [u8]) -> Option<Line<'a>> {
+pub(crate) fn parse_line<'a>(
+    (service, container): (&'a str, &'a str),
+    text: &'a [u8],
+) -> Option<Line<'a>> {
     let mut fields = text.splitn(3, |byte| *byte == b' ');
     let time = Timestamp::parse(str::from_utf8(fields.next()?).ok()?).ok()?;
     let is_stderr = fields.next()? == b"stderr";
@@ -190,21 +160,5 @@ mod tests {
     fn another_format_is_refused() {
         assert!(parse(b"isopod-log 2 web web-1\n").is_err());
         assert!(parse(b"<html>\n").is_err());
-    }
-
-    #[test]
-    fn a_long_log_keeps_its_last_whole_lines() {
-        let mut log = Log::new("web", "web-1");
-        let padding = "x".repeat(1000);
-        for number in 0..10_000 {
-            log.extend(format!("2030-01-01T00:00:00Z stdout {padding} {number}\n").as_bytes());
-        }
-        log.extend(b"2030-01-01T00:00:00Z stdout unfinished");
-
-        let stored = log.finish().unwrap();
-        let lines = parse(&stored).unwrap();
-        assert!((LOG_BYTES_MAX - 1100..LOG_BYTES_MAX + 100).contains(&stored.len()));
-        assert_eq!(lines.len() + 2, stored.split(|byte| *byte == b'\n').count());
-        assert_eq!(lines.last().unwrap().text, b"unfinished");
     }
 }

@@ -1,7 +1,7 @@
-//! The logs of an application's removed containers.
+//! The compressed logs of applications, and their search.
 //!
-//! The engine and the node agent store them, and `compose logs --history` prints them. The items
-//! are plumbing between isopod's crates.
+//! The engine and the node agent store them. The site's server searches them, and `compose logs
+//! --history` prints them. `crates/apps/isopod-timeline/DESIGN.md` has the layout and the promises.
 //!
 //! ```
 //! let stored = b"isopod-log 1 web web-1\n2030-01-01T00:00:00Z stderr no database\n";
@@ -11,7 +11,18 @@
 //! ```
 
 mod archive;
+mod block;
+mod budget;
 mod format;
+pub mod frames;
+mod mask;
+mod search;
+#[cfg(test)]
+mod tests;
 
-pub use archive::Archive;
-pub use format::{Line, Log, Selection, UnknownFormat, parse};
+pub use archive::{Archive, ENGINE_DIRECTORY};
+pub use block::{Block, Source};
+pub use budget::{budget_bytes, tidy};
+pub use format::{Line, Selection, UnknownFormat, header, parse};
+pub use mask::Mask;
+pub use search::{Match, Matches, Pattern, Query};

@@ -102,6 +102,19 @@ pub fn read_output(directories: Directories<'_>, name: &str, number: u64) -> Res
     Ok(text.ok_or(isopod_app_service::Error::NoOutput(number))?.to_owned())
 }
 
+/// Sets the `late_failure` of a release, if that still runs and no other has begun.
+///
+/// It takes no turn among the operations. One that saves an older copy of the record drops the mark, and
+/// the next judgement sets it again.
+pub fn mark_release(
+    directories: Directories<'_>,
+    name: &str,
+    number: u64,
+    fault: String,
+) -> Result<()> {
+    directories.store(name)?.mark(number, fault)
+}
+
 /// Fails unless a text can be an application's name.
 pub fn check_name(name: &str) -> std::result::Result<(), String> {
     /// With an extension, a name must fit the 255 bytes of a file name.

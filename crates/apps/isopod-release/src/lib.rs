@@ -23,7 +23,7 @@ mod site;
 mod store;
 mod worker;
 
-pub use action::{Action, Directories, Rollback, check_name, perform, read_output};
+pub use action::{Action, Directories, Rollback, check_name, mark_release, perform, read_output};
 pub use archive::{Archive, ArchiveError};
 pub use backup_age::backup_warning;
 pub use client::Audience;

@@ -189,6 +189,17 @@ impl Store {
         self.write(&self.directory.join(RECORD_FILE), &Application { place, ..self.load()? })
     }
 
+    pub(crate) fn mark(&self, number: u64, late_failure: String) -> Result<()> {
+        let _lock = self.lock()?;
+        let mut application = self.load()?;
+        let is_running = application.current == Some(number) && application.transaction.is_none();
+        match application.releases.iter_mut().find(|it| is_running && it.number == number) {
+            Some(release) => release.late_failure = late_failure,
+            None => return Ok(()),
+        }
+        self.write(&self.directory.join(RECORD_FILE), &application)
+    }
+
     /// Deletes the files of the application. Its variables stay, since they may be the only copy
     /// of a key.
     pub(crate) fn forget(&self) -> Result<()> {

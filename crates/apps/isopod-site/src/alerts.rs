@@ -77,6 +77,7 @@ impl Outbox {
                 match channel.send(&alert, subject) {
                     Ok(()) => {
                         ledger.confirm(&alert);
+                        monitor::note_alert(&alert);
                         self.refusals.remove(name);
                     }
                     Err(error) if error.is::<PartlyDelivered>() => {

@@ -38,6 +38,17 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
     }
 
     let mut flaws = Vec::from_iter(failed_release(application));
+    if let Some(release) =
+        isopod_timeline::lasting_error_rise(application, Timestamp::now().seconds())
+    {
+        let problem = format!("after release {}, {}", release.number, release.late_failure);
+        let advice = "Run `isopod rollback`, or correct the cause and run `isopod up`.";
+        flaws.push(Flaw {
+            key: "errors".into(),
+            cause: Cause::new(problem, advice),
+            is_outage: true,
+        });
+    }
     let services = application.current_release().into_iter().flat_map(|release| &release.services);
     for (name, _) in services.filter(|(_, service)| service.replicas > 0 && !service.is_job) {
         if !members(application, all).any(|it| it["Labels"][labels::SERVICE] == **name) {
@@ -103,34 +114,17 @@ pub(crate) fn failed_release(application: &Application) -> Option<Flaw> {
 /// Describes the release that runs, and how it differs from the last good one before it.
 pub(crate) fn last_change(application: &Application) -> Option<String> {
     let current = application.current_release()?;
-    let is_baseline = |it: &&Release| it.number < current.number && it.outcome != Outcome::Failed;
     let mut line =
         format!("Last change of {}{}: release {}", application.name, age(current), current.number);
     if !current.author.name.is_empty() {
         line += &format!(" by {}", current.author.name);
     }
 
-    if let Some(previous) = application.releases.iter().rfind(is_baseline) {
-        let differences = differences(previous, current);
-        if !differences.is_empty() {
-            line += &format!(": {}", differences.join(", "));
-        }
+    let differences = isopod_timeline::differences(application, current);
+    if !differences.is_empty() {
+        line += &format!(": {}", differences.join(", "));
     }
     Some(line + ".")
-}
-
-fn differences(old: &Release, new: &Release) -> Vec<String> {
-    let changed = new.services.iter().filter_map(|(name, now)| match old.services.get(name) {
-        None => Some(format!("added {name}")),
-        Some(before) if before.image_id != now.image_id => Some(format!("a new image for {name}")),
-        Some(before) if before.config_hash != now.config_hash => {
-            Some(format!("new settings for {name}"))
-        }
-        Some(_) => None,
-    });
-    let removed = old.services.keys().filter(|name| !new.services.contains_key(*name));
-
-    changed.chain(removed.map(|name| format!("removed {name}"))).collect()
 }
 
 /// Returns a space and the time since a release, or nothing if that is not known.
@@ -207,6 +201,13 @@ mod tests {
             (|_, _| {}, ""),
             (|it, _| fail(it), "its release 3 failed: web is unhealthy"),
             (|_, all| all.clear(), "its service web has no container"),
+            (
+                |it, _| {
+                    it.releases[1].author.time = Timestamp::now().rfc3339();
+                    it.releases[1].late_failure = "its errors rose to 9 %".into();
+                },
+                "after release 2, its errors rose to 9 %",
+            ),
             (
                 |_, all| all[0]["Labels"][labels::ONE_OFF] = "True".into(),
                 "its service web has no container",

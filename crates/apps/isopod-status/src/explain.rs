@@ -20,10 +20,12 @@ use crate::connection::Connection;
 use crate::monitor::SiteProbe;
 use crate::status::Fault;
 use crate::{
-    Action, FLAGS, applications, block_on, cluster, containers, engine, machine, missing, outlook,
-    sites, url, wants_json,
+    Action, FLAGS, applications, block_on, cluster, comparison, containers, engine, machine,
+    missing, outlook, sites, url, wants_json,
 };
 
+const AT_FLAGS: &[Flag] =
+    &[text("at", ' ', "Explain an application's trouble at an age such as 6h, or a time in UTC")];
 const CLUSTER_FLAGS: &[Flag] = &[
     text("context", ' ', "Context of the kubeconfig, for a URL"),
     text("kubeconfig", ' ', "Path of the kubeconfig, for a URL"),
@@ -39,9 +41,10 @@ pub(crate) static COMMAND: Action = Action {
         not a problem is found.",
     examples: &[
         ("explain web", "Find out why a container or service does not stay up"),
+        ("explain shop --at 03:10", "See what changed before last night's failures"),
         ("explain http://localhost:8080/", "Find the hop at which a request fails"),
     ],
-    flags: &[FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
+    flags: &[FLAGS, AT_FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
     operands: Operands::AtLeast(0),
     run: |site, flags| block_on(run(&flags, site)).map(|()| 0),
     ..Action::DEFAULT
@@ -53,7 +56,7 @@ pub fn names_containers(words: &[OsString]) -> bool {
     let syntax = Syntax::new(Dialect::Pflag);
     let parsed = isopod_command::parse(
         syntax,
-        &[FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
+        &[FLAGS, AT_FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
         &crate::words(words),
         true,
     );
@@ -64,7 +67,7 @@ pub fn names_containers(words: &[OsString]) -> bool {
     let is_remote = !flags.given("kubeconfig")
         && !flags.given("context")
         && Connection::from_flags(&flags).is_ok_and(|it| it.is_named_remote());
-    if is_remote || flags.operands.iter().any(|operand| is_url(operand)) {
+    if is_remote || flags.given("at") || flags.operands.iter().any(|operand| is_url(operand)) {
         return true;
     }
 
@@ -107,6 +110,10 @@ fn names_cluster(flags: &Parsed) -> bool {
 async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     let is_json = wants_json(flags)?;
     let connection = Connection::from_flags(flags)?;
+    if flags.given("at") {
+        check_no_cluster_is_meant(flags, &connection)?;
+        return comparison::explain_at(connection.client()?, flags, is_json).await;
+    }
     if let Some(operand) = flags.operands.iter().find(|operand| is_url(operand)) {
         ensure!(flags.operands.len() == 1, "a URL must be the only operand");
         let (name, report) = url::trace(flags, &connection, operand).await?;
@@ -166,7 +173,7 @@ fn check_no_cluster_is_meant(flags: &Parsed, connection: &Connection) -> Result<
     Ok(())
 }
 
-/// Prints the last release of each application to which a subject's containers belong.
+/// Prints the last release of each application to which a subject's containers belong, and what is new in its trouble.
 async fn print_last_changes(client: &Client, subject: &Subject) -> Result<()> {
     let listed = subject.list_related(client).await?;
     let selected = subject.select(&listed);
@@ -178,6 +185,7 @@ async fn print_last_changes(client: &Client, subject: &Subject) -> Result<()> {
             && let Some(line) = applications::last_change(&application)
         {
             writeln!(stdout(), "{}", sanitize(&line))?;
+            comparison::print_present(client, project).await?;
         }
     }
     Ok(())

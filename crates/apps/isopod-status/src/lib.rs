@@ -12,6 +12,7 @@ mod alerts;
 mod applications;
 mod cluster;
 mod cluster_application;
+mod comparison;
 mod connection;
 mod containers;
 mod engine;

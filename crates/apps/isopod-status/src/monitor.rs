@@ -108,6 +108,11 @@ impl Findings {
     }
 }
 
+/// Adds an alert that was sent to this machine's timeline.
+pub fn note_alert(alert: &Alert) {
+    alerts::note(&outlook::data_root(), alert);
+}
+
 /// Returns the note of the part `site` for a server that reports no problem.
 pub fn healthy_note(server: &str) -> String {
     format!("{server}: no problem")

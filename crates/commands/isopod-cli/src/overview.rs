@@ -27,6 +27,7 @@ const GROUPS: &[Group] = &[
 const OVERVIEW: &[(&str, &[&str])] = &[
     ("Prepare a project", &["init"]),
     ("Run projects", &["up", "down", "apps", "releases", "rollback", "checkpoints", "watch"]),
+    ("Look back", &["timeline", "search-logs"]),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
         "Containers",

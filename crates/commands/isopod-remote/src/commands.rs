@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, Down, SetVariables};
 use isopod_app_commands::rollback::Target;
 use isopod_app_commands::{
-    Site, apps, checkpoints, jobs, lifecycle, releases, rollback, trash, variables,
+    Site, apps, checkpoints, jobs, lifecycle, logs, releases, rollback, timeline, trash, variables,
 };
 use isopod_command::Parsed;
 
@@ -28,6 +28,12 @@ pub(crate) static ALL: &[&Command] = &[
     &rollback::ROLLBACK.with_action(|host, flags| Box::pin(roll_back(host, flags))),
     &checkpoints::CHECKPOINTS.with_action(|host, flags| {
         Box::pin(async move { checkpoints::run(&open(host, &flags)?).await })
+    }),
+    &timeline::TIMELINE.with_action(|host, flags| {
+        Box::pin(async move { timeline::run(&open(host, &flags)?).await })
+    }),
+    &logs::SEARCH.with_action(|host, flags| {
+        Box::pin(async move { logs::search(&open(host, &flags)?).await })
     }),
     &variables::LIST.with_action(|host, flags| {
         Box::pin(async move { variables::list(&open(host, &flags)?).await })

@@ -91,6 +91,7 @@ fn program() -> Program {
         sections: &[
             ("Deploy", &["init", "up", "releases", "rollback", "checkpoints", "down", "deploy"]),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
+            ("Look back", &["timeline", "search-logs"]),
             ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
         ],
         examples: &[

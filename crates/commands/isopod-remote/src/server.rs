@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use isopod_app_api::timeline::Question;
 use isopod_app_api::{
     App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary,
     Verdict,
@@ -153,6 +154,10 @@ impl Backend for Api {
 
     async fn jobs(&self, name: &str) -> Result<Vec<JobHistory>> {
         self.explain(self.client.jobs(name, &self.scope).await)
+    }
+
+    async fn ask<Q: Question>(&self, name: &str, question: &Q) -> Result<Q::Answer> {
+        self.explain(self.client.ask(name, question, &self.scope).await)
     }
 
     async fn change(&self, request: Request, on_event: &mut dyn FnMut(&Event)) -> Result<Verdict> {

@@ -31,6 +31,7 @@ pub(crate) struct Api {
     pub(crate) proxy: Launcher,
     pub(crate) workers: Workers,
     pub(crate) jobs: Scheduler,
+    pub(crate) log_cursors: crate::log_archive::Cursors,
     /// Whether clients are asked to use the classic builder's route.
     pub(crate) prefers_classic_builds: bool,
 }
@@ -52,6 +53,7 @@ impl Api {
             proxy: Launcher::default(),
             workers: Workers::default(),
             jobs: Scheduler::default(),
+            log_cursors: Default::default(),
             prefers_classic_builds: false,
         }
     }

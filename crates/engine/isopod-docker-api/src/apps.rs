@@ -194,6 +194,7 @@ async fn recover(api: Arc<Api>, name: String) {
 async fn start(api: &Arc<Api>, name: &str, request: &[u8]) -> io::Result<(Child, ChildStdin)> {
     let config = api.engine.config();
     let run_directory = serve_run_directory(api)?;
+    site::keep_running(api);
     let mut command =
         Command::new(config.program.as_deref().unwrap_or(Path::new("/proc/self/exe")));
     command.arg0("isopod").arg("release-worker");
@@ -255,7 +256,7 @@ fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
 }
 
 /// Returns the names of the applications' directories, sorted.
-fn names(data_root: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn names(data_root: &Path) -> io::Result<Vec<String>> {
     let entries = match data_root.join(DIRECTORY).read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

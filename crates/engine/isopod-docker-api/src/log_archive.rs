@@ -1,76 +1,305 @@
-//! `/isopod/logs/NAME`: the logs of an application's removed containers.
+//! `/isopod/logs`: copies the logs of applications' containers to their archives, and reads those.
 
-use std::io;
-use std::path::PathBuf;
+use std::collections::{BTreeSet, HashMap};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use http::StatusCode;
-use isopod_app::RECORD_FILE;
+use isopod_app::{
+    Application, DIRECTORY, Outcome, PENDING_FILE, PendingVariables, RECORD_FILE, Release,
+    VARIABLES_FILE, parent_of,
+};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_engine::{Engine, ReadLogs, StreamKind};
-use isopod_log_archive::{Archive, Log};
+use isopod_engine::{ContainerDetails, Engine, ListContainers, ReadLogs, StreamKind};
+use isopod_log_archive::{Archive, Block, ENGINE_DIRECTORY, Mask, Query, Source};
+use serde::Deserialize;
 
-use crate::apps::{application_directory, internal};
+use crate::api::Api;
+use crate::apps::{application_directory, internal, record};
 use crate::body::Body;
 use crate::call::{Call, Reply};
 use crate::error::ApiResult;
+use crate::variables;
 
-const LOGS: &str = "logs";
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
-/// More lines than fit into a stored log. It spares the reading of a huge file.
-const LINES_MAX: usize = 100_000;
+const HASH_LABEL: &str = "com.docker.compose.config-hash";
 
-/// `GET /isopod/logs/{name}`
+/// The most lines that one copy takes. It spares a removal the reading of a huge file.
+const LINES_MAX: usize = 1 << 20;
+/// The ends of a log in which the last stored line is looked for. A position, unlike a search by time,
+/// needs no reading of the whole log, and holds when the clock is set back.
+const TAILS: [usize; 5] = [1, 1 << 8, 1 << 12, 1 << 16, LINES_MAX];
+/// Lines that were printed at once have one time, and may still be on their way to the file.
+const SETTLING_NS: i128 = 100_000_000;
+const GAP_NOTICE: &[u8] = b"[isopod: lines before this one are missing from the stored log]";
+
+/// The time of each container's last stored line, once it was looked up. Its lock allows one copy at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Cursors(Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Timestamp>>>>>);
+
+/// The file of the [`PendingVariables`].
+#[derive(Deserialize)]
+struct PendingFile {
+    content: PendingVariables,
+}
+
+/// The state of one copy of a container's new lines.
+struct Copy<'a> {
+    engine: &'a Engine,
+    container: &'a ContainerDetails,
+    name: &'a str,
+    archive: Archive,
+    source: Source,
+    cursor: &'a mut Option<Timestamp>,
+    /// Whether the container is about to be removed.
+    is_last: bool,
+    /// It is read for the first new line.
+    context: Option<Arc<Context>>,
+}
+
+/// What the application knows about a container's lines.
+struct Context {
+    mask: Mask,
+    /// The releases that have the container's definition, each with its time and whether it has failed.
+    releases: Vec<(u64, Timestamp, bool)>,
+}
+
+/// `GET /isopod/logs/{name}`: the lines of removed containers.
 pub(crate) async fn read(call: Call) -> ApiResult<Reply> {
-    let archive = Archive::at(application_directory(&call.api.engine, &call.name)?.join(LOGS));
-    let since = call.query.time("since")?;
-    let text = tokio::task::spawn_blocking(move || archive.read(since, Timestamp::now())).await;
-    let text = text.map_err(io::Error::other).flatten();
+    let engine = &call.api.engine;
+    application_directory(engine, &call.name)?;
+    let archive = Archive::on_engine(&engine.config().data_root, &call.name);
+    let skipped_ids = all_containers(engine).await?.into_iter().map(|it| it.id).collect();
+    let query = Query { since: call.query.time("since")?, skipped_ids, ..Query::default() };
+
+    let text = blocking(move || archive.read(&query)).await;
     let text = text.map_err(|error| internal("read the stored logs", &error))?;
     let body = Body::produced(async move |output| output.send(text).await);
     Reply::with_body(StatusCode::OK, "application/octet-stream", body)
 }
 
-/// The log of a container that is about to be removed.
-pub(crate) struct Pending {
-    log: Log,
-    directory: PathBuf,
+/// `POST /isopod/logs`: stores the new lines of the application `name`. Without that, it stores those
+/// of all, and applies the archive's limits.
+pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
+    let Api { engine, log_cursors, .. } = &*call.api;
+    let name = call.query.get("name");
+    let containers = all_containers(engine).await?;
+
+    let mut result = Ok(());
+    for container in &containers {
+        if name.is_none_or(|name| label(container, PROJECT_LABEL) == name) {
+            result = result.and(store(&call.api, container, false).await);
+        }
+    }
+    if name.is_none() {
+        let ids = BTreeSet::from_iter(containers.iter().map(|container| &container.id));
+        lock(&log_cursors.0).retain(|id, cursor| ids.contains(id) || Arc::strong_count(cursor) > 1);
+        let data_root = engine.config().data_root.clone();
+        result = result.and(blocking(move || tidy(&data_root)).await);
+    }
+    result.map_err(|error| internal("store the logs", &error))?;
+    Reply::no_content()
 }
 
-impl Pending {
-    /// Reads the log, if the container is one of an application's services.
-    pub(crate) async fn read(engine: &Engine, name: &str) -> Option<Self> {
-        let container = engine.container(name, false).await.ok()?;
-        let label = |name: &str| container.config.labels.get(name).map(String::as_str);
-        let directory = application_directory(engine, label(PROJECT_LABEL)?).ok()?;
-        // The output of `compose run` went to its user, and may be a dump or a secret.
-        if label(ONE_OFF_LABEL) == Some("True") || !directory.join(RECORD_FILE).exists() {
-            return None;
-        }
+/// Stores the rest of a container's log. A full disk must not fail the removal that frees it.
+pub(crate) async fn before_removal(api: &Api, name: &str) {
+    // The removal reports a container that does not exist.
+    if let Ok(container) = api.engine.container(name, false).await
+        && let Err(error) = store(api, &container, true).await
+    {
+        tracing::warn!(%error, "cannot keep the log of a removed container");
+    }
+}
 
-        let service = label(SERVICE_LABEL)?;
-        let mut log = Log::new(service, &format!("{service}-{}", label(NUMBER_LABEL)?));
-        let options =
-            ReadLogs { stdout: true, stderr: true, tail: Some(LINES_MAX), ..ReadLogs::default() };
-        let mut lines = engine.container_logs(&container.id, options).await.ok()?.lines;
-        while let Some(Ok(line)) = lines.recv().await {
-            let stream = if line.stream == StreamKind::Stderr { "stderr" } else { "stdout" };
-            let start = format!("{} {stream} ", line.time.rfc3339_nanos());
-            let text = line.data.strip_suffix(b"\n").unwrap_or(&line.data);
-            for part in text.split(|byte| *byte == b'\n') {
-                log.extend(&[start.as_bytes(), part, b"\n"].concat());
+/// Stores a container's new lines, if it is one of an application's services.
+async fn store(api: &Api, container: &ContainerDetails, is_last: bool) -> io::Result<()> {
+    let [name, service, number] =
+        [PROJECT_LABEL, SERVICE_LABEL, NUMBER_LABEL].map(|name| label(container, name));
+    let has_record =
+        application_directory(&api.engine, name).is_ok_and(|it| it.join(RECORD_FILE).exists());
+    // The output of `compose run` went to its user, and may be a dump or a secret.
+    if !has_record || number.is_empty() || label(container, ONE_OFF_LABEL) == "True" {
+        return Ok(());
+    }
+
+    let archive = Archive::on_engine(&api.engine.config().data_root, name);
+    let source = Source {
+        service: service.to_owned(),
+        container: format!("{service}-{number}"),
+        id: container.id.clone(),
+        release: None,
+    };
+    let cursor = Arc::clone(lock(&api.log_cursors.0).entry(container.id.clone()).or_default());
+    let cursor = &mut *cursor.lock().await;
+    let engine = &api.engine;
+    Copy { engine, container, name, archive, source, cursor, is_last, context: None }.run().await
+}
+
+impl Copy<'_> {
+    async fn run(&mut self) -> io::Result<()> {
+        if self.cursor.is_none() && self.has_lines().await {
+            let (archive, Source { service, id, .. }) = (self.archive.clone(), self.source.clone());
+            *self.cursor = blocking(move || archive.last_time(&service, &id)).await?;
+        }
+        if let Some(last) = *self.cursor {
+            for tail in TAILS {
+                if self.copy(tail, Some(last)).await? {
+                    return Ok(());
+                }
             }
         }
-        Some(Self { log, directory: directory.join(LOGS) })
+        self.copy(LINES_MAX, None).await.map(drop)
     }
 
-    /// Stores the log. A full disk must not fail the removal that frees it.
-    pub(crate) async fn store(self) {
-        let store = move || Archive::at(self.directory).store(self.log, Timestamp::now());
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(store).await {
-            tracing::warn!(%error, "cannot keep the log of a removed container");
+    /// The search for the cursor of a silent container would read all of its service's segments.
+    async fn has_lines(&self) -> bool {
+        match self.open(1).await {
+            Some(mut lines) => lines.recv().await.is_some(),
+            None => false,
         }
     }
+
+    /// Returns `None` if the container is gone, or its log driver keeps nothing to read.
+    async fn open(
+        &self,
+        tail: usize,
+    ) -> Option<tokio::sync::mpsc::Receiver<isopod_engine::Result<isopod_engine::LogLine>>> {
+        let options =
+            ReadLogs { stdout: true, stderr: true, tail: Some(tail), ..ReadLogs::default() };
+        self.engine.container_logs(&self.container.id, options).await.ok().map(|log| log.lines)
+    }
+
+    /// Stores those of the last `tail` lines that follow the lines of the time `after`. Returns `false`
+    /// if that time is not among them.
+    async fn copy(&mut self, tail: usize, after: Option<Timestamp>) -> io::Result<bool> {
+        let Some(mut lines) = self.open(tail).await else { return Ok(true) };
+        let began = Timestamp::now();
+        let mut has_gap = after.is_none() && self.cursor.is_some();
+        let mut is_new = after.is_none();
+        let mut block = Block::new(self.source.clone());
+
+        while let Some(line) = lines.recv().await {
+            let line = line.map_err(io::Error::other)?;
+            let is_stored = Some(line.time) == after;
+            is_new |= is_stored;
+            if is_stored || !is_new {
+                continue;
+            }
+            if !self.is_last && (began.nanos() - line.time.nanos()).abs() < SETTLING_NS {
+                break;
+            }
+
+            let release = self.context().await?.release_at(line.time);
+            // The cursor is a time, so a block must not end among the lines of one.
+            let may_end = block.last_time() != Some(line.time);
+            if release != block.source().release || (block.is_full() && may_end) {
+                let next = Block::new(Source { release, ..self.source.clone() });
+                self.append(std::mem::replace(&mut block, next)).await?;
+            }
+            if std::mem::take(&mut has_gap) {
+                block.push(line.time, true, GAP_NOTICE);
+            }
+            block.push(line.time, line.stream == StreamKind::Stderr, &line.data);
+        }
+        self.append(block).await?;
+        Ok(is_new)
+    }
+
+    async fn append(&mut self, block: Block) -> io::Result<()> {
+        let Some(last) = block.last_time() else { return Ok(()) };
+        let (archive, context) = (self.archive.clone(), self.context().await?);
+        // A request that is dropped during the write must not leave a cursor from before it.
+        *self.cursor = None;
+        blocking(move || archive.append(&block, &context.mask, Timestamp::now())).await?;
+        *self.cursor = Some(last);
+        Ok(())
+    }
+
+    async fn context(&mut self) -> io::Result<Arc<Context>> {
+        if let Some(context) = &self.context {
+            return Ok(Arc::clone(context));
+        }
+        let (data_root, name) = (self.engine.config().data_root.clone(), self.name.to_owned());
+        let read = move || Ok((record(&data_root, &name)?, mask(&data_root, &name)?));
+        let (application, mask) = blocking(read).await?;
+
+        let Application { releases, .. } = application.unwrap_or_default();
+        let has_container = |release: &&Release| {
+            release.services.get(&self.source.service).is_some_and(|service| {
+                service.config_hash == label(self.container, HASH_LABEL)
+                    && service.image_id == self.container.image_id
+            })
+        };
+        let releases = releases.iter().filter(has_container).map(|release| {
+            let time = Timestamp::parse(&release.author.time).unwrap_or_default();
+            (release.number, time, release.outcome == Outcome::Failed)
+        });
+        let context = Arc::new(Context { mask, releases: releases.collect() });
+        Ok(Arc::clone(self.context.insert(context)))
+    }
+}
+
+impl Context {
+    /// A container outlives the releases that leave it alone, and belongs to the last that has not failed.
+    fn release_at(&self, time: Timestamp) -> Option<u64> {
+        let begun = self.releases.iter().filter(|(_, began, _)| *began <= time);
+        let last = begun.max_by_key(|(number, _, has_failed)| (!has_failed, *number));
+        // The record adopts the containers of `compose up` after their start.
+        last.or(self.releases.first()).map(|(number, ..)| *number)
+    }
+}
+
+/// Returns the mask of all values that an application's containers may have got from the server.
+fn mask(data_root: &Path, name: &str) -> io::Result<Mask> {
+    let file = |name: &str, file: &str| data_root.join(DIRECTORY).join(name).join(file);
+    let own = variables::read(&file(name, VARIABLES_FILE))?.own;
+    let parent = parent_of(name).map(|parent| variables::read(&file(parent, VARIABLES_FILE)));
+    let inherited = parent.transpose()?.unwrap_or_default().previews;
+
+    let pending = match std::fs::read(file(name, PENDING_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        // The parser's error may quote a secret value.
+        bytes => Some(
+            serde_json::from_slice::<PendingFile>(&bytes?)
+                .map_err(|_| io::Error::other(format!("{PENDING_FILE} of {name} is damaged")))?,
+        ),
+    };
+    let pending = pending.iter().flat_map(|file| &file.content.changes.values);
+    let pending = pending.filter_map(|(name, variable)| Some((name, variable.as_ref()?)));
+    Ok(Mask::new(own.iter().chain(&inherited).chain(pending)))
+}
+
+/// Deletes the logs of applications that were deleted, and those beyond the limits.
+fn tidy(data_root: &Path) -> io::Result<()> {
+    let root = data_root.join(ENGINE_DIRECTORY);
+    let names = crate::apps::names(data_root)?;
+    for name in &names {
+        Archive::on_engine(data_root, name).expire_earlier(Timestamp::now())?;
+    }
+    for entry in root.read_dir().into_iter().flatten() {
+        let name = entry?.file_name();
+        if !data_root.join(DIRECTORY).join(&name).join(RECORD_FILE).try_exists()? {
+            std::fs::remove_dir_all(root.join(name))?;
+        }
+    }
+    isopod_log_archive::tidy(&root)
+}
+
+async fn all_containers(engine: &Engine) -> ApiResult<Vec<ContainerDetails>> {
+    Ok(engine.containers(ListContainers { all: true, ..ListContainers::default() }).await?)
+}
+
+fn label<'a>(container: &'a ContainerDetails, name: &str) -> &'a str {
+    container.config.labels.get(name).map_or("", String::as_str)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
 }

@@ -84,6 +84,14 @@ pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
     relay(&call.api, if request.is_empty() { b"{}" } else { &request }).await
 }
 
+/// `POST /isopod/proxy/traffic`: takes the counts of a proxy that runs.
+pub(crate) async fn take_traffic(call: Call) -> ApiResult<Reply> {
+    if !has_socket(call.api.engine.config()) {
+        return Reply::ok(&Map::new());
+    }
+    relay(&call.api, br#"{"Action": "TakeTraffic"}"#).await
+}
+
 /// Starts the proxy if a new container asks for it.
 pub(crate) async fn notice(api: &Api, id: &str) {
     let created = api.engine.container(id, false).await;

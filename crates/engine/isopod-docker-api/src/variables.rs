@@ -62,7 +62,7 @@ fn path(call: &Call) -> ApiResult<PathBuf> {
     Ok(application_directory(&call.api.engine, &call.name)?.join(VARIABLES_FILE))
 }
 
-fn read(path: &Path) -> io::Result<Variables> {
+pub(crate) fn read(path: &Path) -> io::Result<Variables> {
     let bytes = match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Variables::default()),
         bytes => bytes?,

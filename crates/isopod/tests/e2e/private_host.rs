@@ -138,6 +138,11 @@ fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
 }
 
 #[test]
+fn a_bad_release_is_found_in_the_timeline_and_the_logs() {
+    run("timeline");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

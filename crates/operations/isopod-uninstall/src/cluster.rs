@@ -173,7 +173,13 @@ impl Cluster {
             let names = ["pods", "plugins", "plugins_registry", "device-plugins"];
             names.map(|name| self.kubelet_root.join(name)).into()
         };
-        let own = ["pulled-images-v1", "device-resources-v1", "log-archive-v1", AGENT_LOCK];
+        let own = [
+            "pulled-images-v1",
+            "device-resources-v1",
+            "log-archive-v1",
+            "log-archive-v2",
+            AGENT_LOCK,
+        ];
         paths.extend(own.map(|name| self.kubelet_root.join(name)));
         paths
     }

@@ -160,6 +160,7 @@ impl Session {
         };
         let now_ms = now_ms();
         active.state.count(fault, now_ms);
+        active.state.traffic.count(fault.is_some(), began.elapsed());
 
         if let Some(has_failed) = has_path_failed(result) {
             let method = exchange.head.method.as_str();

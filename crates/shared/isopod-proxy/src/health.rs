@@ -90,6 +90,7 @@ pub(crate) struct RouteState {
     pub(crate) held_requests: AtomicUsize,
     pub(crate) log: Throttle,
     pub(crate) paths: FailingPaths,
+    pub(crate) traffic: crate::traffic::Counters,
     has_answered: AtomicBool,
     /// The first failure to reach any backend since the last answer, or zero.
     unreachable_since_ms: AtomicU64,

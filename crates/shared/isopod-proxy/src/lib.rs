@@ -55,6 +55,7 @@ mod socket;
 mod sticky;
 mod table;
 mod threads;
+mod traffic;
 mod upload;
 mod upstream;
 mod visitor;
@@ -81,6 +82,7 @@ pub use selector::{Expression, RequestView, Selector, Share, ValueMatch, covers_
 pub use server::Proxy;
 pub use settings::SettingError;
 pub use sticky::StickyCookie;
+pub use traffic::{LATENCY_BOUNDS_MS, Traffic};
 pub use upstream::Source;
 pub use worker::{Port, Supervisor, run_worker};
 

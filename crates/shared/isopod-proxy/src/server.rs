@@ -164,6 +164,11 @@ impl Proxy {
         }
     }
 
+    /// Takes the counts of the routes, in the order of the configuration.
+    pub(crate) fn take_traffic(&self) -> Vec<u64> {
+        self.table().routes.iter().flat_map(|active| active.state.traffic.take()).collect()
+    }
+
     /// Serves a listener. Dropping the future closes the port and lets open connections finish.
     pub async fn serve(self: Arc<Self>, listener: Listener) {
         let port = listener.address().port();

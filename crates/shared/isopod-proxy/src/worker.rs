@@ -5,7 +5,7 @@
 //! compromised worker could attack.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::failing_paths::{FailingPath, REQUEST_BYTES_MAX};
 use crate::health::{Fault, Health, Limit, RouteHealth};
-use crate::{Config, PROBE_TIMEOUT, Probe, Proxy, admission};
+use crate::{Config, PROBE_TIMEOUT, Probe, Proxy, Route, Traffic, admission, traffic};
 
 /// The time that downloads and WebSockets get once the parent has gone.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -52,6 +52,8 @@ enum Message<'a> {
     /// Asks for the health. The answer is a flag for each of [`Limit::ALL`], and then
     /// [`ROUTE_NUMBERS`] numbers for each route.
     Health,
+    /// Takes the counts of responses. The answer is [`traffic::NUMBERS`] numbers for each route.
+    Traffic,
     /// Probes a backend, once the parent writes a byte to the attached socket. The answer is an HTTP
     /// status and the code of a [`Fault`]. Whichever of the two does not apply is zero.
     Probe(Probe),
@@ -62,6 +64,8 @@ enum Message<'a> {
 pub struct Supervisor {
     launch: Launch,
     running: Option<Running>,
+    /// The counts that were taken from the worker and not yet from here. `None` until someone asks.
+    traffic: Option<BTreeMap<(String, String), Traffic>>,
 }
 
 #[derive(Debug)]
@@ -77,7 +81,7 @@ impl Supervisor {
     /// Creates a handle without a worker. If `launch` starts a process, that process must call
     /// [`run_worker`].
     pub fn new(launch: Launch) -> Self {
-        Self { launch, running: None }
+        Self { launch, running: None, traffic: None }
     }
 
     /// Puts a configuration into effect.
@@ -85,6 +89,15 @@ impl Supervisor {
         if self.launch != Launch::Task {
             config.connections_max.get_or_insert_with(admission::worker_limit);
         }
+        // The counts of a route would go with it, and its last failures matter most.
+        let hosts = |config: &Config| Vec::from_iter(config.routes.iter().map(traffic_key));
+        if self.traffic.is_some()
+            && self.running.as_ref().is_some_and(|running| hosts(&running.config) != hosts(&config))
+            && let Err(error) = self.gather_traffic().await
+        {
+            tracing::debug!(%error, "cannot read the counts of the old routes");
+        }
+
         let mut running = match self.running.take() {
             Some(running) => running,
             None => Running {
@@ -139,6 +152,28 @@ impl Supervisor {
         })
     }
 
+    /// Returns the responses since the last call, by the name and the host of their route.
+    pub async fn take_traffic(&mut self) -> io::Result<BTreeMap<(String, String), Traffic>> {
+        if self.running.is_some() {
+            self.gather_traffic().await?;
+        }
+        Ok(self.traffic.replace(BTreeMap::new()).unwrap_or_default())
+    }
+
+    async fn gather_traffic(&mut self) -> io::Result<()> {
+        let keys = Vec::from_iter(self.running()?.config.routes.iter().map(traffic_key));
+        let stream = self.ask(&Message::Traffic).await?;
+        let numbers = read_numbers(stream, traffic::NUMBERS * keys.len(), ANSWER_TIMEOUT).await?;
+
+        let traffic = self.traffic.get_or_insert_default();
+        for (key, numbers) in keys.into_iter().zip(numbers.as_chunks().0) {
+            if numbers.iter().any(|number| *number > 0) {
+                traffic.entry(key).or_default().add(*numbers);
+            }
+        }
+        Ok(())
+    }
+
     /// Prepares a probe, and returns a future of its HTTP status or its fault. The worker sends the
     /// probe's request only when the future is first polled.
     pub async fn probe(
@@ -187,6 +222,10 @@ impl Supervisor {
     }
 }
 
+fn traffic_key(route: &Route) -> (String, String) {
+    (route.name.clone(), route.host.clone())
+}
+
 /// Confines this process, which must have one thread, and serves the parent on standard input.
 pub fn run_worker() -> io::Result<()> {
     isopod_confine::run_worker("the proxy", serve)
@@ -213,6 +252,10 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
                 let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
                 // If the write fails, the parent has stopped waiting or reports the missing answer.
                 tokio::spawn(write_numbers(stream, health_numbers(&proxy.health())));
+            }
+            Message::Traffic => {
+                let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                tokio::spawn(write_numbers(stream, proxy.take_traffic()));
             }
             Message::Probe(probe) => {
                 let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;

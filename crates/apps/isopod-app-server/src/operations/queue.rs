@@ -27,6 +27,7 @@ const WORKER_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct Queue {
     pub(crate) root: PathBuf,
     pub(crate) machine: Machine,
+    pub(crate) collector: crate::collector::Collector,
     state: Mutex<State>,
 }
 
@@ -56,7 +57,8 @@ impl Queue {
         all.sort_by_key(|(_, header)| header.author.time.clone());
         let (finished, open): (Vec<_>, _) = all.into_iter().partition(|(it, _)| it.has_ended());
         let finished = finished.into_iter().map(|(stored, _)| stored).collect();
-        Ok(Self { root, machine, state: Mutex::new(State { open, finished }) })
+        let state = Mutex::new(State { open, finished });
+        Ok(Self { root, machine, collector: Default::default(), state })
     }
 
     /// Returns the unfinished operations.

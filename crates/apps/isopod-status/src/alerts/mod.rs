@@ -9,11 +9,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, chain};
 use isopod_command::output::{stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_http::RequestError;
+use isopod_timeline::Store;
 
 use crate::status::{Machine, Report, count};
 use ledger::{Alert, FORMAT, Ledger};
@@ -44,6 +46,8 @@ pub(crate) struct Alerter {
     interval: Option<Duration>,
     hold: Duration,
     ledger_path: PathBuf,
+    /// The data root whose timeline gets the alerts, unless they are about another machine.
+    data_root: Option<PathBuf>,
 }
 
 impl Alerter {
@@ -87,6 +91,7 @@ impl Alerter {
             interval,
             hold: duration("hold")?.unwrap_or(DEFAULT_HOLD),
             ledger_path: ledger_path(&identity),
+            data_root: matches!(machine, Machine::Local).then(crate::outlook::data_root),
         }))
     }
 
@@ -145,7 +150,10 @@ impl Alerter {
         let mut delivery = Ok(());
         for alert in &due {
             match self.send(alert) {
-                Ok(()) => ledger.confirm(alert),
+                Ok(()) => {
+                    ledger.confirm(alert);
+                    self.data_root.iter().for_each(|data_root| note(data_root, alert));
+                }
                 // A receiver that refuses one alert may take the next. One that is down will not.
                 Err(error) => {
                     let is_down = error.is::<RequestError>() || error.is::<Throttled>();
@@ -174,6 +182,25 @@ impl Alerter {
         // The alert is sent, whether or not its copy can be printed.
         writeln!(stdout(), "{text}").ok();
         Ok(())
+    }
+}
+
+/// Adds an alert that was sent to the timeline of the application that it names, or else to all.
+pub(crate) fn note(data_root: &Path, alert: &Alert) {
+    // Each fault of an application ends with the command that explains it.
+    let application = alert.message.rsplit_once("explain compose/").map(|(_, name)| name);
+    let is_problem = alert.status == ledger::Change::Firing;
+    let event = TimelineEvent {
+        time_s: Timestamp::now().seconds(),
+        kind: TimelineEventKind::Alert,
+        text: format!("{}: {}", if is_problem { "alert" } else { "resolved" }, alert.message),
+        is_problem,
+        is_site_wide: application.is_none(),
+        ..TimelineEvent::default()
+    };
+    // The alert was sent, and may be about the very disk that refuses this.
+    if data_root.join(isopod_client::api::apps::DIRECTORY).exists() {
+        Store::of(data_root).note(application.unwrap_or(isopod_timeline::SITE), event).ok();
     }
 }
 
@@ -211,6 +238,7 @@ mod tests {
             interval: None,
             hold: Duration::ZERO,
             ledger_path,
+            data_root: None,
         })
     }
 

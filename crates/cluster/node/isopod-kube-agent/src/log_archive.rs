@@ -1,12 +1,12 @@
-//! The logs of compose projects' removed containers, in `ROOT/log-archive-v1/NAMESPACE_PROJECT`.
+//! The logs of compose projects' removed containers, in `ROOT/log-archive-v2/NAMESPACE_PROJECT`.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use isopod_base::times::Timestamp;
 use isopod_kube_pods::Container;
 use isopod_kube_types::Meta;
-use isopod_log_archive::{Archive, Log};
+use isopod_log_archive::{Archive, Block, Mask, Query, Source};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
@@ -16,7 +16,11 @@ use crate::logs::{Reader, Selection, rotated};
 use crate::node::PROJECT_LABEL;
 use crate::worker::Worker;
 
-const DIRECTORY: &str = "log-archive-v1";
+const DIRECTORY: &str = "log-archive-v2";
+/// The directory of isopod 0.3.
+const EARLIER_DIRECTORY: &str = "log-archive-v1";
+/// The end of a log that is sure to be stored. By default its last two files are smaller.
+const TEXT_BYTES_MAX: usize = 24 << 20;
 const WORKLOAD_LABEL: &str = "isopod.io/workload";
 
 /// Stores the log of a container, if its pod is one of a project's services. A failure does not
@@ -30,20 +34,29 @@ pub(crate) async fn store(worker: &Worker, container: &Container) {
 
     // Just after a rotation, most of the last lines are in the previous file.
     let path = worker.log_directory.join(log_path(&container.name, container.attempt));
-    let mut log = Log::new(service, pod.name());
+    let mut text = Vec::new();
     for path in rotated(&path).pop().into_iter().chain([path]) {
-        append(&mut log, path).await;
+        append(&mut text, path).await;
     }
 
-    let root = worker.agent.options.root_directory.join(DIRECTORY);
-    let archive = archive(&worker.agent, pod.namespace(), project);
+    let source = Source {
+        service: service.to_owned(),
+        container: pod.name().to_owned(),
+        ..Source::default()
+    };
+    let root = worker.agent.options.root_directory.clone();
+    let archive = archive(&root, &directory_name(pod.namespace(), project));
     let stored = spawn_blocking(move || {
-        archive.store(log, Timestamp::now())?;
-        // Nothing else expires the logs of a project that has left this node.
-        for entry in root.read_dir().into_iter().flatten() {
-            Archive::at(entry?.path()).trim(Timestamp::now())?;
+        // The node has no stored variables. A search masks them.
+        let store = |block: &Block| archive.append(block, &Mask::default(), Timestamp::now());
+        let mut block = Block::new(source.clone());
+        for line in text.split(|byte| *byte == b'\n') {
+            block.push_labeled(line);
+            if block.is_full() {
+                store(&std::mem::replace(&mut block, Block::new(source.clone())))?;
+            }
         }
-        Ok(())
+        store(&block).and(tidy(&root))
     });
     if let Err(error) = stored.await.map_err(io::Error::other).flatten() {
         tracing::warn!("cannot keep the log of a removed container: {error}");
@@ -57,17 +70,28 @@ pub(crate) async fn read(
     project: &str,
     since: Option<Timestamp>,
 ) -> io::Result<Vec<u8>> {
-    let archive = archive(agent, namespace, project);
-    spawn_blocking(move || archive.read(since, Timestamp::now())).await?
+    let archive = archive(&agent.options.root_directory, &directory_name(namespace, project));
+    spawn_blocking(move || archive.read(&Query { since, ..Query::default() })).await?
 }
 
 /// A namespace has no `_`, so no two projects share a directory.
-fn archive(agent: &Agent, namespace: &str, project: &str) -> Archive {
-    let name = format!("{namespace}_{project}").replace('/', "_");
-    Archive::at(agent.options.root_directory.join(DIRECTORY).join(name))
+fn directory_name(namespace: &str, project: &str) -> String {
+    format!("{namespace}_{project}").replace('/', "_")
 }
 
-async fn append(log: &mut Log, path: PathBuf) {
+fn archive(root: &Path, name: &str) -> Archive {
+    Archive::new(root.join(DIRECTORY).join(name), root.join(EARLIER_DIRECTORY).join(name))
+}
+
+/// Applies the limits to all projects, also to those that have left this node.
+fn tidy(root: &Path) -> io::Result<()> {
+    for entry in root.join(EARLIER_DIRECTORY).read_dir().into_iter().flatten() {
+        archive(root, &entry?.file_name().to_string_lossy()).expire_earlier(Timestamp::now())?;
+    }
+    isopod_log_archive::tidy(&root.join(DIRECTORY))
+}
+
+async fn append(text: &mut Vec<u8>, path: PathBuf) {
     let stream = Some("labeled".to_owned());
     let selection = Selection { timestamps: true, stream, ..Selection::default() };
     let Ok(reader) = Reader::open(path, selection).await else { return };
@@ -76,7 +100,10 @@ async fn append(log: &mut Log, path: PathBuf) {
     let send = async move { reader.send(&sender, || false).await.ok() };
     let receive = async {
         while let Some(chunk) = chunks.recv().await {
-            log.extend(&chunk);
+            text.extend_from_slice(&chunk);
+            if text.len() > 2 * TEXT_BYTES_MAX {
+                text.drain(..text.len() - TEXT_BYTES_MAX);
+            }
         }
     };
     tokio::join!(send, receive);

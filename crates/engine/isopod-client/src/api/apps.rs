@@ -157,6 +157,13 @@ impl Apps<'_> {
         }
     }
 
+    /// Copies the new lines of an application's containers to its archive. An empty name stands for all,
+    /// and also applies the archive's limits.
+    pub async fn store_logs(self, name: &str) -> Result<()> {
+        let path = format!("/isopod/logs{}", query(&[("name", name)]));
+        self.0.call(Method::POST, &path, Payload::Empty).await
+    }
+
     /// Starts an operation, and returns its messages. Once it has the lock, it runs to its end
     /// without the client.
     pub async fn start(self, name: &str, request: &Request) -> Result<Documents<Message>> {

@@ -175,6 +175,8 @@ pub enum ProxyAction {
         /// The provider's settings, with its secrets.
         settings: Option<String>,
     },
+    /// Fills [`ProxyReport::traffic`], and resets those counts.
+    TakeTraffic,
     /// Fills [`ProxyReport::log`].
     Logs {
         /// The end of the last page. Without it, the page has the last `tail` lines.
@@ -209,8 +211,35 @@ pub struct ProxyReport {
     pub project_authorities: BTreeMap<String, String>,
     /// The result of [`ProxyAction::Logs`].
     pub log: ProxyLogPage,
+    /// The result of [`ProxyAction::TakeTraffic`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<ProxyTraffic>,
     /// The projects that may use each domain.
     pub domains: BTreeMap<String, ProxyDomain>,
+}
+
+/// The responses since the counts were last taken.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyTraffic {
+    /// The routes that had any.
+    pub routes: Vec<ProxyRouteTraffic>,
+    /// The services that show the maintenance page.
+    pub in_maintenance: Vec<String>,
+}
+
+/// Some responses of a service on one domain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyRouteTraffic {
+    /// `PROJECT/SERVICE`, or outside compose the container's name.
+    pub service: String,
+    /// A domain, a wildcard, or empty for any.
+    pub host: String,
+    /// The number of failures.
+    pub errors: u64,
+    /// The number of responses in each class of latency, by the class's upper bound in milliseconds.
+    pub latencies: Vec<(u64, u64)>,
 }
 
 /// The effect of the host's firewall on the proxy.
@@ -339,6 +368,13 @@ impl Proxy<'_> {
     /// Starts the proxy, changes and saves its settings, and performs the action.
     pub async fn call(self, call: &ProxyCall) -> Result<ProxyReport> {
         self.0.post(PATH, call).await
+    }
+
+    /// Returns and resets the counts of responses. They have one reader, the site's server. A proxy
+    /// that does not run is not started.
+    pub async fn take_traffic(self) -> Result<ProxyTraffic> {
+        let report: ProxyReport = self.0.post(&format!("{PATH}/traffic"), &()).await?;
+        Ok(report.traffic.unwrap_or_default())
     }
 
     /// Sends one request to each route of a container, as the proxy would. Unless the container is

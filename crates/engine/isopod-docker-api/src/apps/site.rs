@@ -1,5 +1,5 @@
-//! `/v1`: the site's API, which a process of its own serves. The engine starts it on first use, and
-//! passes requests on without reading them.
+//! `/v1`: the site's API, which a process of its own serves. The engine starts it on first use,
+//! keeps it running while there are applications, and passes requests on without reading them.
 //!
 //! The process is `isopod site-server DATA_ROOT [--system]`, in the applications' run-time directory.
 //! It prints a line once it listens, and ends with its standard input.
@@ -12,11 +12,13 @@ use std::pin::Pin;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use isopod_app::{
-    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET, TRASH_DIRECTORY,
+    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, RECORD_FILE, SITE_SOCKET,
+    TRASH_DIRECTORY,
 };
 use isopod_base::lock;
 use tokio::io::AsyncReadExt;
@@ -29,6 +31,8 @@ use crate::error::{ApiError, ApiResult};
 use crate::listen::Listener;
 
 const SYSTEM_SOCKET: &str = "/run/isopod.sock";
+/// The longest gap in the timeline after the server was killed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The variables that the engine may have inherited from the client that started it. They must not
 /// choose the engine or the cluster for other clients.
@@ -40,6 +44,8 @@ pub(crate) struct Server {
     process: tokio::sync::Mutex<Option<Child>>,
     /// Whether the engine listens on the system's socket, as the engine of a cluster's node does.
     is_system: AtomicBool,
+    /// Whether a task of [`keep_running`] exists.
+    is_kept: AtomicBool,
 }
 
 impl Server {
@@ -73,7 +79,7 @@ async fn pass_on(api: &Arc<Api>, request: Request<Incoming>) -> ApiResult<Reply>
 }
 
 /// Starts the server if an earlier engine had one, since that may have left operations unfinished, or if
-/// it has work in time: entries of the trash to erase, or hourly checkpoints to take.
+/// it has work in time: entries of the trash to erase, hourly checkpoints to take, or a timeline to keep.
 pub(super) fn resume(api: &Arc<Api>) {
     let config = api.engine.config();
     let operations = config.exec_root.join(DIRECTORY).join(OPERATIONS_DIRECTORY);
@@ -81,6 +87,7 @@ pub(super) fn resume(api: &Arc<Api>) {
     let has_trash = trash.is_ok_and(|mut entries| entries.next().is_some());
     let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
     if !has_trash
+        && !has_applications(api)
         && is_absent(&operations)
         && is_absent(&config.data_root.join(CHECKPOINT_DIRECTORY))
     {
@@ -94,7 +101,40 @@ pub(super) fn resume(api: &Arc<Api>) {
     });
 }
 
+/// Starts the server whenever it is missing, for as long as the engine has applications.
+pub(super) fn keep_running(api: &Arc<Api>) {
+    if api.workers.site.is_kept.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let api = Arc::downgrade(api);
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let Some(api) = api.upgrade() else { return };
+            if !has_applications(&api) {
+                return api.workers.site.is_kept.store(false, Ordering::Relaxed);
+            }
+            if let Err(error) = reach(&api).await {
+                tracing::warn!(%error, "cannot start the site's server");
+            }
+        }
+    });
+}
+
+/// Applications that cannot be listed count as present.
+fn has_applications(api: &Api) -> bool {
+    let data_root = &api.engine.config().data_root;
+    let has_record =
+        |name: &String| data_root.join(DIRECTORY).join(name).join(RECORD_FILE).exists();
+    super::names(data_root).map_or(true, |names| names.iter().any(has_record))
+}
+
 async fn connect(api: &Arc<Api>) -> io::Result<UnixStream> {
+    keep_running(api);
+    reach(api).await
+}
+
+async fn reach(api: &Arc<Api>) -> io::Result<UnixStream> {
     let run_directory = super::serve_run_directory(api)?;
     let descriptor = lock(&api.workers.directory).as_ref().map(AsRawFd::as_raw_fd);
     let socket = format!("/proc/self/fd/{}/{SITE_SOCKET}", descriptor.expect("it is served"));

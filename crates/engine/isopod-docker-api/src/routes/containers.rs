@@ -229,12 +229,9 @@ pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
         force: call.query.switch("force"),
         volumes: call.query.switch("v"),
     };
-    let log = crate::log_archive::Pending::read(&call.api.engine, &call.name).await;
+    crate::log_archive::before_removal(&call.api, &call.name).await;
     call.api.engine.remove_container(&call.name, options).await?;
     call.api.jobs.notice_removal();
-    if let Some(log) = log {
-        log.store().await;
-    }
     Reply::no_content()
 }
 

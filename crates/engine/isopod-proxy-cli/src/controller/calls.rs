@@ -9,9 +9,10 @@ use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::proxy::{
     ProxyAction, ProxyCall, ProxyLogCursor, ProxyLogPage, ProxyProbe, ProxyReport,
+    ProxyRouteTraffic, ProxyTraffic,
 };
 use isopod_proxy::parent::{LogCursor, LogPage};
-use isopod_proxy::{Fault, Middleware, Port, Probe, Route};
+use isopod_proxy::{Fault, LATENCY_BOUNDS_MS, Middleware, Port, Probe, Route};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -56,6 +57,14 @@ impl Controller<'_> {
             return Ok(Box::pin(std::future::ready(ProxyReport { log, ..ProxyReport::default() })));
         }
 
+        if let Some(ProxyAction::TakeTraffic) = action {
+            let traffic = Some(self.take_traffic().await.map_err(conflict)?);
+            return Ok(Box::pin(std::future::ready(ProxyReport {
+                traffic,
+                ..ProxyReport::default()
+            })));
+        }
+
         let mut authorities = self.authorities.clone();
         let change = Change { settings, project: project.as_deref(), external_account };
         let settings =
@@ -78,7 +87,7 @@ impl Controller<'_> {
                 self.set_maintenance(target, page).await.map_err(invalid)?;
             }
             Some(ProxyAction::SetDnsProvider { .. }) => self.retry_failed(|_| true),
-            Some(ProxyAction::Logs { .. }) | None => {}
+            Some(ProxyAction::Logs { .. } | ProxyAction::TakeTraffic) | None => {}
         }
         Ok(Box::pin(std::future::ready(self.snapshot(&self.plan).report(&selection))))
     }
@@ -88,6 +97,21 @@ impl Controller<'_> {
         let page = self.directory.access_log().read(after, tail);
         let LogPage { lines, end } = page.context("cannot read the access log")?;
         Ok(ProxyLogPage { lines, end: ProxyLogCursor { file: end.file, offset: end.offset } })
+    }
+
+    async fn take_traffic(&mut self) -> Result<ProxyTraffic> {
+        let taken =
+            self.worker.take_traffic().await.context("the proxy's worker gave no counts")?;
+        let routes = taken.into_iter().map(|((service, host), traffic)| {
+            let classes = LATENCY_BOUNDS_MS.into_iter().zip(traffic.latencies);
+            let latencies = classes.filter(|(_, count)| *count > 0).collect();
+            ProxyRouteTraffic { service, host, errors: traffic.errors, latencies }
+        });
+
+        let closed =
+            self.plan.routes.iter().filter(|it| Maintenance::of(it, &self.domains).is_some());
+        let in_maintenance = closed.map(|route| route.name.clone()).collect();
+        Ok(ProxyTraffic { routes: routes.collect(), in_maintenance })
     }
 
     /// Saves settings and puts them into effect. If a port cannot be opened, nothing is changed.

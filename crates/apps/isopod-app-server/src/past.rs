@@ -1,0 +1,310 @@
+//! The answers about an application's past: its timeline, its logs, and the comparison of a period.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app::Application;
+use isopod_app_api::timeline::{
+    Comparison, ComparisonQuery, LogLine, LogLines, LogQuery, NewLine, Timeline, TimelineEvent,
+    TimelineEventKind, TimelineQuery,
+};
+use isopod_app_api::{Code, Problem, Role};
+use isopod_base::times::Timestamp;
+use isopod_client::Client;
+use isopod_client::api::apps::Lookup;
+use isopod_log_archive::{Archive, Mask, Match, Matches, Pattern, Query};
+use isopod_timeline::{Range, Store};
+
+use crate::collector::Collector;
+use crate::place::{OnCluster, Search};
+use crate::reads::EFFECT;
+
+const DAY_S: i64 = 24 * 3600;
+const POINTS: usize = 360;
+const POINTS_MAX: usize = 1500;
+const LINES: usize = 1000;
+const LINES_MAX: usize = 10_000;
+/// A period still lasts if it has ended this recently.
+const PRESENT_S: i64 = 5 * 60;
+/// The start of a period in which new lines are looked for.
+const ONSET_S: i64 = 15 * 60;
+const NOT_ON_CLUSTER: &str = "on a cluster, no requests, CPU, memory, sizes or crashes are kept, and only the actions and alerts of this server";
+
+/// An application whose past is asked for.
+pub(crate) struct Past<'a> {
+    engine: &'a Client,
+    data_root: &'a Path,
+    record: Application,
+    on_cluster: Option<OnCluster>,
+}
+
+/// An application's logs, ready for searches.
+struct Logs<'a> {
+    record: &'a Application,
+    lines: Lines,
+    mask: Mask,
+    gaps: Vec<String>,
+}
+
+enum Lines {
+    Archive(Archive),
+    /// The lines that a cluster's nodes have sent.
+    Text(Vec<u8>),
+}
+
+impl<'a> Past<'a> {
+    pub(crate) async fn find(search: &Search<'a>, data_root: &'a Path, name: &str) -> Result<Self> {
+        let on_cluster = search.find(name, &[], EFFECT).await?;
+        let record = match &on_cluster {
+            Some(found) => found.record()?,
+            None => match search.engine.apps().find(name).await? {
+                Lookup::Known(record) => *record,
+                _ => bail!(Problem::new(Code::NotFound, format!("there is no application {name}"))),
+            },
+        };
+        Ok(Self { engine: search.engine, data_root, record, on_cluster })
+    }
+
+    pub(crate) async fn timeline(
+        &self,
+        query: &TimelineQuery,
+        collector: &Collector,
+        role: &Role,
+    ) -> Result<Timeline> {
+        let until_s = time("until", &query.until)?.unwrap_or_else(Timestamp::now).seconds();
+        let since_s = time("since", &query.since)?.map_or(until_s - DAY_S, Timestamp::seconds);
+        let points = query.points.unwrap_or(POINTS);
+        ensure!(since_s <= until_s, invalid("since is later than until"));
+        ensure!(
+            (2..=POINTS_MAX).contains(&points),
+            invalid(format!("points must be from 2 to {POINTS_MAX}"))
+        );
+
+        let range = Range::fitting(since_s, until_s, points).with_context(|| {
+            invalid(format!(
+                "the period has more than {points} days: shorten it, or ask for more points"
+            ))
+        })?;
+        self.read_timeline(range, collector, role).await
+    }
+
+    pub(crate) async fn search(&self, query: &LogQuery) -> Result<LogLines> {
+        let LogQuery { text, regex, ignore_case, services, release, since, until, limit } = query;
+        let ignores_case = ignore_case.unwrap_or(false);
+        let pattern = match (text, regex) {
+            (Some(_), Some(_)) => bail!(invalid("give a text or a regular expression, not both")),
+            (Some(text), None) => Some(Pattern::literal(text, ignores_case)),
+            (None, regex) => regex.as_ref().map(|regex| Pattern::regex(regex, ignores_case)),
+        };
+        let limit = limit.unwrap_or(LINES);
+        ensure!(
+            (1..=LINES_MAX).contains(&limit),
+            invalid(format!("the limit must be from 1 to {LINES_MAX}"))
+        );
+        let query = Query {
+            pattern: pattern.transpose().map_err(|error| invalid(error.to_string()))?,
+            services: services
+                .iter()
+                .flat_map(|names| names.split(','))
+                .map(String::from)
+                .collect(),
+            release: *release,
+            since: time("since", since)?,
+            until: time("until", until)?,
+            limit: Some(limit),
+            ..Query::default()
+        };
+
+        let logs = self.logs(query.since).await?;
+        let known = logs.services()?;
+        if let Some(name) = query.services.iter().find(|name| !known.contains(*name)) {
+            let known = Vec::from_iter(known).join(", ");
+            bail!(Problem::new(
+                Code::NotFound,
+                format!("no such service: {name}; there are {known}")
+            ));
+        }
+        let Matches { lines, cut_at } = logs.search(query)?;
+        Ok(LogLines {
+            lines: lines.iter().map(describe).collect(),
+            next_until: cut_at.map(Timestamp::rfc3339_nanos),
+            gaps: logs.gaps,
+        })
+    }
+
+    pub(crate) async fn compare(
+        &self,
+        query: &ComparisonQuery,
+        collector: &Collector,
+        role: &Role,
+    ) -> Result<Comparison> {
+        let now_s = Timestamp::now().seconds();
+        let at_s = time("at", &query.at)?.map_or(now_s, Timestamp::seconds);
+        // The client's clock may be a little ahead.
+        ensure!(at_s <= now_s + PRESENT_S, invalid("that time is in the future"));
+        let range = isopod_timeline::lookback(at_s, now_s);
+        let timeline = self.read_timeline(range, collector, role).await?;
+
+        let mut comparison = isopod_timeline::compare(&timeline, at_s);
+        let is_bad_now = !comparison.symptoms.is_empty() && comparison.until_s > now_s - PRESENT_S;
+        if query.at.is_none() && !is_bad_now {
+            return Ok(Comparison { gaps: comparison.gaps, ..Comparison::default() });
+        }
+        if self.on_cluster.is_none() && timeline.services.is_empty() {
+            comparison
+                .gaps
+                .push("no service was seen running in the day before that time".to_owned());
+        }
+        self.add_new_lines(&mut comparison).await?;
+        Ok(comparison)
+    }
+
+    async fn add_new_lines(&self, comparison: &mut Comparison) -> Result<()> {
+        let start_s = comparison.since_s;
+        let end_s = comparison.until_s.min(start_s + ONSET_S);
+        let logs = self.logs(Some(at_second(start_s - DAY_S))).await?;
+        comparison.gaps.extend(logs.gaps.clone());
+
+        // Each service has its own search, so that a noisy one hides no other's lines.
+        let lines_in = |since_s: i64, until_s: i64| -> Result<Vec<Match>> {
+            let since = Some(at_second(since_s));
+            let until = Some(Timestamp::from_nanos(at_second(until_s).nanos() - 1));
+            let mut lines = Vec::new();
+            for service in logs.services()? {
+                let query = Query { services: vec![service], since, until, ..Query::default() };
+                lines.extend(logs.search(query)?.lines);
+            }
+            Ok(lines)
+        };
+        let before = lines_in(start_s - DAY_S, start_s)?;
+        if before.is_empty() {
+            comparison.gaps.push("the day before has no log lines to compare with".to_owned());
+            return Ok(());
+        }
+
+        let period = lines_in(start_s, end_s)?;
+        let new = isopod_timeline::new_lines(&before, &period).into_iter();
+        comparison.new_lines =
+            new.map(|(line, count)| NewLine { first: describe(line), count }).collect();
+        Ok(())
+    }
+
+    async fn read_timeline(
+        &self,
+        range: Range,
+        collector: &Collector,
+        role: &Role,
+    ) -> Result<Timeline> {
+        let refreshed = collector.refresh(self.engine, self.data_root).await;
+        let mut timeline = Store::of(self.data_root).timeline(&self.record.name, range)?;
+        if let Err(error) = refreshed {
+            // The cause may name another application.
+            let cause = if *role == Role::Admin { format!(": {error:#}") } else { String::new() };
+            timeline.gaps.push(format!("the latest samples may be missing{cause}"));
+        }
+        if *role != Role::Admin {
+            timeline.events.retain(|it| !(it.is_site_wide && it.kind == TimelineEventKind::Alert));
+        }
+
+        if let Some(found) = &self.on_cluster {
+            timeline.gaps.push(NOT_ON_CLUSTER.to_owned());
+            let runs = found.deployed.jobs().await?.into_iter().flat_map(|history| history.runs);
+            timeline
+                .events
+                .extend(runs.filter_map(job_event).filter(|it| range.contains(it.time_s)));
+        }
+        isopod_timeline::add_releases(&mut timeline, &self.record);
+        Ok(timeline)
+    }
+
+    async fn logs(&self, since: Option<Timestamp>) -> Result<Logs<'_>> {
+        let (record, name) = (&self.record, &self.record.name);
+        if let Some(found) = &self.on_cluster {
+            let variables = found.deployed.variables().await?;
+            let mask = Mask::new(&variables.own);
+            let services = services_of(record);
+            let (text, gaps) =
+                isopod_app_cluster::read_logs(&found.deployed, &services, since).await?;
+            return Ok(Logs { record, lines: Lines::Text(text), mask, gaps });
+        }
+
+        let stored = self.engine.apps().store_logs(name).await;
+        let gap = stored.err().map(|error| format!("the latest lines are missing: {error}"));
+        Ok(Logs {
+            record,
+            lines: Lines::Archive(Archive::on_engine(self.data_root, name)),
+            mask: Mask::new(&self.engine.apps().effective_variables(name).await?),
+            gaps: gap.into_iter().collect(),
+        })
+    }
+}
+
+impl Logs<'_> {
+    /// Returns the services of any release, and those that only the archive remembers.
+    fn services(&self) -> Result<BTreeSet<String>> {
+        let mut services = services_of(self.record);
+        if let Lines::Archive(archive) = &self.lines {
+            services.extend(archive.services()?);
+        }
+        Ok(services)
+    }
+
+    fn search(&self, query: Query) -> Result<Matches> {
+        let query = Query { mask: self.mask.clone(), ..query };
+        match &self.lines {
+            Lines::Archive(archive) => {
+                archive.search(&query).context("cannot read the stored logs")
+            }
+            Lines::Text(text) => {
+                let release_at =
+                    |time: Timestamp| isopod_timeline::release_at(self.record, time.seconds());
+                let mut matches = Matches::default();
+                matches.add_text(text, release_at, &query)?;
+                Ok(matches.finish(&query))
+            }
+        }
+    }
+}
+
+fn services_of(record: &Application) -> BTreeSet<String> {
+    record.releases.iter().flat_map(|release| release.services.keys().cloned()).collect()
+}
+
+/// Describes a scheduled run on a cluster, once it has ended.
+fn job_event(run: isopod_compose::jobs::Run) -> Option<TimelineEvent> {
+    let is_problem = run.outcome != isopod_compose::jobs::Outcome::Succeeded;
+    let result = if is_problem { "failed" } else { "ran" };
+    Some(TimelineEvent {
+        time_s: Timestamp::parse(&run.finished_at?).ok()?.seconds(),
+        kind: TimelineEventKind::Job,
+        text: format!("{} {result}", run.service),
+        is_problem,
+        service: Some(run.service),
+        ..TimelineEvent::default()
+    })
+}
+
+fn describe(line: &Match) -> LogLine {
+    LogLine {
+        time: line.time.rfc3339_nanos(),
+        service: line.source.service.clone(),
+        container: line.source.container.clone(),
+        release: line.source.release,
+        is_stderr: line.is_stderr,
+        text: String::from_utf8_lossy(&line.text).into_owned(),
+    }
+}
+
+fn time(name: &str, text: &Option<String>) -> Result<Option<Timestamp>, Problem> {
+    let parsed = text.as_deref().map(Timestamp::parse).transpose();
+    parsed.map_err(|error| invalid(format!("{name}: {error}")))
+}
+
+fn at_second(seconds: i64) -> Timestamp {
+    Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000)
+}
+
+fn invalid(message: impl Into<String>) -> Problem {
+    Problem::new(Code::Invalid, message)
+}

@@ -1,0 +1,50 @@
+//! The replacement of an application's stored values in its logs.
+
+use std::borrow::Cow;
+
+use isopod_app::Variable;
+use memchr::memmem::Finder;
+
+/// A shorter value, such as `true` or `8080`, is in many lines by chance.
+const VALUE_BYTES_MIN: usize = 6;
+const PASSWORD_BYTES_MIN: usize = 3;
+
+/// Replaces each stored value by `<stored NAME>`.
+#[derive(Clone, Default)]
+pub struct Mask(Vec<(Finder<'static>, String)>);
+
+impl Mask {
+    /// Returns the mask of some variables. Each line of a value is masked by itself.
+    pub fn new<'a>(variables: impl IntoIterator<Item = (&'a String, &'a Variable)>) -> Self {
+        let mut values = Vec::new();
+        for (name, Variable { value, is_password, .. }) in variables {
+            let bytes_min = if *is_password { PASSWORD_BYTES_MIN } else { VALUE_BYTES_MIN };
+            for line in value.lines().map(str::trim).filter(|line| line.len() >= bytes_min) {
+                values.push((Finder::new(line).into_owned(), format!("<stored {name}>")));
+            }
+        }
+        // A URL that holds a password is masked as a whole.
+        values.sort_by_key(|(finder, _)| std::cmp::Reverse(finder.needle().len()));
+        Self(values)
+    }
+
+    /// Masks any number of lines.
+    #[must_use]
+    pub fn apply<'a>(&self, text: &'a [u8]) -> Cow<'a, [u8]> {
+        let mut text = Cow::Borrowed(text);
+        for (finder, replacement) in &self.0 {
+            let mut masked = Vec::new();
+            let mut copied = 0;
+            for start in finder.find_iter(&text) {
+                masked.extend_from_slice(&text[copied..start]);
+                masked.extend_from_slice(replacement.as_bytes());
+                copied = start + finder.needle().len();
+            }
+            if copied > 0 {
+                masked.extend_from_slice(&text[copied..]);
+                text = Cow::Owned(masked);
+            }
+        }
+        text
+    }
+}

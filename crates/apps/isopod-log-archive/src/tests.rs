@@ -1,0 +1,212 @@
+//! The archive against a list of lines, also after crashes and within its limits.
+
+use isopod_app::Variable;
+use isopod_base::times::Timestamp;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+const DAY_S: i64 = 24 * 3600;
+
+struct Fixture {
+    root: tempfile::TempDir,
+    archive: Archive,
+}
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000)
+}
+
+fn texts(matches: &Matches) -> Vec<String> {
+    matches.lines.iter().map(|line| String::from_utf8_lossy(&line.text).into_owned()).collect()
+}
+
+fn block(service: &str, lines: &[(i64, &str)]) -> Block {
+    let (service, container) = (service.to_owned(), format!("{service}-1"));
+    let mut block =
+        Block::new(Source { id: container.clone(), service, container, release: Some(7) });
+    lines.iter().for_each(|(seconds, text)| block.push(at(*seconds), false, text.as_bytes()));
+    block
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        Self { archive: Archive::on_engine(root.path(), "shop"), root }
+    }
+
+    fn store(&self, service: &str, day: i64, text: &str) {
+        let block = block(service, &[(day * DAY_S, text)]);
+        self.archive.append(&block, &Mask::default(), at(day * DAY_S)).unwrap();
+    }
+
+    fn find(&self, pattern: Option<Pattern>) -> Vec<String> {
+        texts(&self.archive.search(&Query { pattern, ..Query::default() }).unwrap())
+    }
+
+    fn tidy(&self, budget_bytes: u64) {
+        budget::tidy_within(&self.root.path().join(ENGINE_DIRECTORY), |_| Ok(budget_bytes))
+            .unwrap();
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_search_finds_what_a_loop_over_all_lines_finds(
+        blocks in prop::collection::vec((0..2_usize, 0..3_i64, prop::collection::vec((0..500_i64, "[abB ]{0,6}"), 0..12)), 0..10),
+        pattern in prop::sample::select(&["", "ab", "^a", "b$", "^$", "a\\sb", "(?s)a.*B", "(?i)bb"][..]),
+        services in prop::sample::subsequence(vec!["db".to_owned(), "web".to_owned()], 0..2),
+        (since, until, limit) in (0..200_i64, 300..500_i64, 1..40_usize),
+    ) {
+        let fixture = Fixture::new();
+        let regex = regex::Regex::new(pattern).unwrap();
+        let mut expected = Vec::new();
+        for (index, (service, day, lines)) in blocks.iter().enumerate() {
+            let service = ["db", "web"][*service];
+            // The clock jumps both ways, but no two blocks share an instant.
+            let lines = Vec::from_iter(lines.iter().map(|(time, text)| (time * 10 + index as i64, text.as_str())));
+            fixture.archive.append(&block(service, &lines), &Mask::default(), at(day * DAY_S)).unwrap();
+
+            let is_chosen = services.is_empty() || services.iter().any(|it| it == service);
+            expected.extend(lines.into_iter().filter(|(time, text)| {
+                is_chosen && (since * 10..=until * 10).contains(time) && regex.is_match(text)
+            }));
+        }
+        expected.sort_by_key(|(time, _)| *time);
+        let surplus = expected.len().saturating_sub(limit);
+
+        let query = Query {
+            pattern: Some(Pattern::regex(pattern, false).unwrap()),
+            services,
+            since: Some(at(since * 10)),
+            until: Some(at(until * 10)),
+            limit: Some(limit),
+            ..Query::default()
+        };
+        let found = fixture.archive.search(&query).unwrap();
+        prop_assert_eq!(texts(&found), Vec::from_iter(expected[surplus..].iter().map(|it| it.1)));
+        prop_assert_eq!(found.cut_at.is_some(), surplus > 0);
+    }
+}
+
+#[test]
+fn a_power_cut_at_any_byte_costs_only_the_block_that_it_tears() {
+    let fixture = Fixture::new();
+    let path = fixture.root.path().join("logs-v2/shop/web/1.0");
+    fixture.store("web", 0, "first");
+    let first_length = std::fs::read(&path).unwrap().len();
+    fixture.store("web", 0, "second");
+    let whole = std::fs::read(&path).unwrap();
+
+    for length in 0..whole.len() {
+        // The file is short, or it has its size and lacks the data.
+        for size in [length, whole.len()] {
+            let mut torn = whole[..length].to_vec();
+            torn.resize(size, 0);
+            std::fs::write(&path, torn).unwrap();
+            let has_first = length >= first_length;
+            assert_eq!(fixture.archive.last_time("web", "web-1").unwrap().is_some(), has_first);
+
+            fixture.store("web", 0, "third");
+            assert_eq!(
+                fixture.find(None),
+                ["first", "third"][usize::from(!has_first)..],
+                "{length}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_filter_of_a_large_block_hides_no_match() {
+    let fixture = Fixture::new();
+    fixture.store("web", 0, &("GET / 200\n".repeat(10_000) + "Traceback in Größe"));
+    for (text, ignores_case, count) in [
+        ("Traceback", false, 1),
+        ("traceback", false, 0),
+        ("TRACEBACK", true, 1),
+        ("GRÖßE", true, 1),
+        ("ck", false, 1),
+        ("T.aceback", false, 0),
+    ] {
+        let pattern = Pattern::literal(text, ignores_case).unwrap();
+        assert_eq!(fixture.find(Some(pattern)).len(), count, "{text}");
+    }
+
+    let bytes = std::fs::read(fixture.root.path().join("logs-v2/shop/web/1.0")).unwrap();
+    let stored = block::Stored::decode(frames::decode(&bytes).next().unwrap()).unwrap();
+    assert!(!stored.may_contain(b"timeout"));
+}
+
+#[test]
+fn a_noisy_service_pushes_out_only_its_own_lines() {
+    let fixture = Fixture::new();
+    (0..2).for_each(|day| fixture.store("db", day, &format!("db {day}")));
+    (2..20).for_each(|day| fixture.store("web", day, &format!("web {day}")));
+    fixture.tidy(5 * 4096);
+    assert_eq!(fixture.find(None), ["db 0", "db 1", "web 17", "web 18", "web 19"]);
+}
+
+#[test]
+fn thirty_days_are_kept_although_the_clock_jumps() {
+    let fixture = Fixture::new();
+    (0..35).for_each(|day| fixture.store("web", day, &day.to_string()));
+    fixture.tidy(u64::MAX);
+    assert_eq!(fixture.find(None)[0], "4");
+
+    fixture.store("web", 9999, "after the jump");
+    fixture.tidy(u64::MAX);
+    assert_eq!(fixture.find(None)[0], "5");
+}
+
+#[test]
+fn a_secret_is_neither_stored_nor_found() {
+    let variables = [
+        ("DEBUG", "0"),
+        ("KEY", "s3cr3t"),
+        ("URL", "db://s3cr3t@db"),
+        ("PEM", "first-half\nsecond-half"),
+    ]
+    .map(|(name, value)| {
+        (name.to_owned(), Variable { value: value.into(), ..Variable::default() })
+    });
+    let mask = Mask::new(variables.iter().map(|(name, variable)| (name, variable)));
+    let lines = [(1, "exit 0 with s3cr3t, s3cr3t"), (2, "db://s3cr3t@db"), (3, "second-half")];
+    let masked = ["exit 0 with <stored KEY>, <stored KEY>", "<stored URL>", "<stored PEM>"];
+
+    let fixture = Fixture::new();
+    fixture.archive.append(&block("web", &lines), &mask, at(0)).unwrap();
+    assert_eq!(fixture.find(None), masked);
+
+    // These values were stored only after their lines.
+    let fixture = Fixture::new();
+    fixture.archive.append(&block("web", &lines), &Mask::default(), at(0)).unwrap();
+    let query = Query { mask, ..Query::default() };
+    assert_eq!(texts(&fixture.archive.search(&query).unwrap()), masked);
+    let guess = Query { pattern: Pattern::literal("s3c", false).ok(), ..query };
+    assert!(fixture.archive.search(&guess).unwrap().lines.is_empty());
+}
+
+#[test]
+fn the_files_of_isopod_0_3_are_read_until_they_expire() {
+    let fixture = Fixture::new();
+    let earlier = fixture.root.path().join("apps/shop/logs");
+    std::fs::create_dir_all(&earlier).unwrap();
+    let text = "isopod-log 1 web web-1\n1970-01-01T00:00:01.000000000Z stderr old\n";
+    std::fs::write(earlier.join("2000000000.log"), text).unwrap();
+    std::fs::write(earlier.join("3000000000.log"), [0; 100]).unwrap();
+    std::fs::write(earlier.join("4000000000.log"), "isopod-l").unwrap();
+    fixture.store("web", 1, "new");
+    fixture.store("db", 2, "running");
+    assert_eq!(fixture.find(None), ["old", "new", "running"]);
+
+    let removed = Query { skipped_ids: ["db-1".to_owned()].into(), ..Query::default() };
+    let text = fixture.archive.read(&removed).unwrap();
+    assert_eq!(Vec::from_iter(parse(&text).unwrap().iter().map(|it| it.text)), [b"old", b"new"]);
+
+    fixture.archive.expire_earlier(at(31 * DAY_S)).unwrap();
+    assert_eq!(fixture.find(None), ["new", "running"]);
+}

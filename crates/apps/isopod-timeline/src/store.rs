@@ -1,0 +1,189 @@
+//! The files of the days, which all applications share: one write and one sync a minute serve them all.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use isopod_app_api::timeline::{Timeline, TimelineEvent};
+use isopod_base::files;
+use isopod_log_archive::frames;
+
+use crate::sample::{DAY_BYTES_MAX, Section};
+use crate::{Batch, DAY_S, Range, Series};
+
+const DIRECTORY: &str = "timeline-v1";
+/// Today, and the 30 days before it.
+const DAYS_MAX: usize = 31;
+const BYTES_MAX: u64 = 256 << 20;
+
+/// The timelines of an engine's applications. Any number of processes may use them at once.
+#[derive(Clone, Debug)]
+pub struct Store {
+    directory: PathBuf,
+}
+
+impl Store {
+    /// Names the store of an engine, which need not exist.
+    #[must_use]
+    pub fn of(data_root: &Path) -> Self {
+        Self { directory: data_root.join(DIRECTORY) }
+    }
+
+    /// Stores a batch durably, and empties it.
+    ///
+    /// # Errors
+    /// Fails if the disk is full. The batch then still has what was not written.
+    pub fn append(&self, batch: &mut Batch) -> io::Result<()> {
+        for file in self.write(batch)? {
+            file.sync_data()?;
+        }
+        Ok(())
+    }
+
+    /// Stores an event without waiting for the disk. The next batch of that day syncs it too.
+    ///
+    /// # Errors
+    /// Fails if the disk is full.
+    pub fn note(&self, application: &str, event: TimelineEvent) -> io::Result<()> {
+        let mut batch = Batch::default();
+        batch.push_event(application, event);
+        self.write(&mut batch).map(drop)
+    }
+
+    /// Returns an application's timeline, with the events of the whole server.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read.
+    pub fn timeline(&self, application: &str, range: Range) -> io::Result<Timeline> {
+        let mut series = Series::new(application, range);
+        for (day, path) in self.days()?.into_iter().filter(|(day, _)| range.needs_day(*day)) {
+            match std::fs::read(path) {
+                // It has expired just now.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                file => series.add_day(day, &file?),
+            }
+        }
+        Ok(series.finish())
+    }
+
+    /// Compresses the past days, and deletes those beyond the limits.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read, written or deleted.
+    pub fn tidy(&self, now_s: i64) -> io::Result<()> {
+        let budget = |used_bytes| isopod_log_archive::budget_bytes(&self.directory, used_bytes);
+        self.tidy_within(now_s, |used_bytes| Ok(budget(used_bytes)?.min(BYTES_MAX)))
+    }
+
+    pub(crate) fn tidy_within(
+        &self,
+        now_s: i64,
+        budget: impl FnOnce(u64) -> io::Result<u64>,
+    ) -> io::Result<()> {
+        let mut days = self.days()?;
+        if days.is_empty() {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        let today = days.remove(&now_s.div_euclid(DAY_S));
+
+        // On a full disk this fails, and the deletions below matter all the more.
+        let compressed = days.values().try_for_each(|path| compress(path));
+
+        let size = |path: &PathBuf| Ok(path.metadata()?.len());
+        let mut bytes = days.values().chain(&today).map(size).sum::<io::Result<u64>>()?;
+        let budget_bytes = budget(bytes)?;
+        // Days are counted and not measured, so a clock that jumps costs one of them, and not all.
+        while (days.len() >= DAYS_MAX || bytes > budget_bytes)
+            && let Some((_, oldest)) = days.pop_first()
+        {
+            bytes -= size(&oldest)?;
+            std::fs::remove_file(oldest)?;
+        }
+        compressed
+    }
+
+    fn write(&self, batch: &mut Batch) -> io::Result<Vec<File>> {
+        let mut written = Vec::new();
+        if batch.days.is_empty() {
+            return Ok(written);
+        }
+        let lock = self.lock()?;
+
+        while let Some(day) = batch.days.first_entry() {
+            let mut payload = Vec::new();
+            for (application, bytes) in day.get() {
+                Section { application, is_compressed: false, bytes }.encode(&mut payload);
+            }
+            let path = self.directory.join(day.key().to_string());
+            let size = path.metadata().map_or(0, |file| file.len());
+
+            // A full day drops its samples, since they would keep those of the next one waiting.
+            let fits = size + payload.len() as u64 <= DAY_BYTES_MAX as u64;
+            if fits {
+                written.push(frames::append(&path, &payload)?);
+            }
+            batch.bytes -= day.remove().values().map(Vec::len).sum::<usize>();
+            if !fits {
+                return Err(io::Error::other(format!("{} is at its limit", path.display())));
+            }
+            if size == 0 {
+                lock.sync_all()?;
+            }
+        }
+        Ok(written)
+    }
+
+    /// Returns the directory, which keeps other writers out for as long as it is open.
+    fn lock(&self) -> io::Result<File> {
+        match DirBuilder::new().mode(0o700).create(&self.directory) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            created => {
+                created?;
+                File::open(self.directory.join(".."))?.sync_all()?;
+            }
+        }
+        let directory = File::open(&self.directory)?;
+        directory.lock()?;
+        Ok(directory)
+    }
+
+    /// Returns the files by their names, which are days since 1970.
+    fn days(&self) -> io::Result<BTreeMap<i64, PathBuf>> {
+        let entries = match self.directory.read_dir() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            entries => entries?,
+        };
+        let mut days = BTreeMap::new();
+        for entry in entries {
+            let entry = entry?;
+            let day = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok());
+            days.extend(day.map(|day| (day.into(), entry.path())));
+        }
+        Ok(days)
+    }
+}
+
+/// Replaces a day's file by one with a compressed section for each application, unless it is that.
+fn compress(path: &Path) -> io::Result<()> {
+    let file = std::fs::read(path)?;
+    if Section::all_in(&file).all(|section| section.is_compressed) {
+        return Ok(());
+    }
+    let mut applications = BTreeMap::<_, Vec<_>>::new();
+    for section in Section::all_in(&file) {
+        applications.entry(section.application).or_default().push(section);
+    }
+
+    let mut compressed = Vec::new();
+    for (application, sections) in applications {
+        let entries = Vec::from_iter(sections.iter().map(Section::entries)).concat();
+        let mut payload = Vec::new();
+        let bytes = &frames::compress(&entries)?;
+        Section { application, is_compressed: true, bytes }.encode(&mut payload);
+        compressed.extend(frames::encode(&payload));
+    }
+    files::replace(path, &compressed, 0o600).map_err(|error| error.source)
+}
