@@ -92,28 +92,24 @@ impl Collector {
         let taken = match sampler.last.is_some_and(|last| last.elapsed() < age_min) {
             true => Ok(Ok(Vec::new())),
             false => {
-                let work = sampler.take(engine, data_root, self);
+                let work = sampler.take(engine, self);
                 tokio::time::timeout(SAMPLE_TIMEOUT, work).await
             }
         };
+        let backups = sampler.backups.look(data_root, &mut lock(&self.batch));
 
         // Whatever a failed sample has gathered is stored too.
         Store::of(data_root).append(&mut lock(&self.batch)).context("cannot store the samples")?;
         for application in taken.context("the engine does not answer")?? {
             judge_release(data_root, &application)?;
         }
-        Ok(())
+        backups
     }
 }
 
 impl Sampler {
     /// Adds a sample to the batch. Returns the applications that had failed requests.
-    async fn take(
-        &mut self,
-        engine: &Client,
-        data_root: &Path,
-        collector: &Collector,
-    ) -> Result<Vec<Application>> {
+    async fn take(&mut self, engine: &Client, collector: &Collector) -> Result<Vec<Application>> {
         let span = self.last.replace(Instant::now()).map(|last| last.elapsed()).unwrap_or_default();
         // The middle of the span lies in the minute that it describes, even if this runs late.
         let half = span.min(MINUTE).as_nanos().cast_signed() / 2;
@@ -128,7 +124,6 @@ impl Sampler {
         {
             lock(&collector.batch).push_event(&name, event);
         }
-        let backups = self.backups.look(data_root, &mut lock(&collector.batch));
 
         let containers = usage::containers(engine, &applications).await?;
         let usage = self.meter.read(engine, &containers, span, restarts).await;
@@ -147,7 +142,7 @@ impl Sampler {
 
         let failing = traffic.routes.iter().filter(|route| route.errors > 0);
         let failing = failing.filter_map(|route| applications.remove(owner_of(&route.service)));
-        backups.map(|()| failing.collect())
+        Ok(failing.collect())
     }
 
     fn add_traffic(&mut self, traffic: &ProxyTraffic, time_s: i64, batch: &mut Batch) {

@@ -49,7 +49,7 @@ struct PendingFile {
 }
 
 /// The state of one copy of a container's new lines.
-struct Copy<'a> {
+struct Copier<'a> {
     engine: &'a Engine,
     container: &'a ContainerDetails,
     name: &'a str,
@@ -137,10 +137,10 @@ async fn store(api: &Api, container: &ContainerDetails, is_last: bool) -> io::Re
     let cursor = Arc::clone(lock(&api.log_cursors.0).entry(container.id.clone()).or_default());
     let cursor = &mut *cursor.lock().await;
     let engine = &api.engine;
-    Copy { engine, container, name, archive, source, cursor, is_last, context: None }.run().await
+    Copier { engine, container, name, archive, source, cursor, is_last, context: None }.run().await
 }
 
-impl Copy<'_> {
+impl Copier<'_> {
     async fn run(&mut self) -> io::Result<()> {
         if self.cursor.is_none() && self.has_lines().await {
             let (archive, Source { service, id, .. }) = (self.archive.clone(), self.source.clone());

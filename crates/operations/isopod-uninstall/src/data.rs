@@ -40,7 +40,7 @@ const EXEC_ROOT: [&str; 17] = [
     EXEC_ROOT_OWNER,
 ];
 /// The entries that isopod creates in a data root.
-const DATA_ROOT: [&str; 31] = [
+const DATA_ROOT: [&str; 33] = [
     "alerts",
     "applications",
     "apps",

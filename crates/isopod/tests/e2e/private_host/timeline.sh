@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A bad release is found afterwards, from the timeline and the logs alone. The store goes by the minute,
-# so this takes four of them.
+# so this takes five of them.
 isopod import rootfs.tar demo
 fails '' pgrep -f '^isopod site-server'
 
@@ -40,7 +40,8 @@ total() { isopod timeline -o json | jq ".$1[0].$2 | add"; }
 has() { [[ $("${@:2}") == *"$1"* ]] || { "${@:2}" >&2 && return 1; }; }
 lines() { isopod "$@" | cut -d' ' -f2- | tr -s ' '; }
 
-# Requests, crashes, health and people's actions are kept.
+# Requests, crashes, health and people's actions are kept. A release's first minute is not judged.
+next_minute
 order 25
 await is 25 total domains requests
 isopod compose exec -T db touch /tmp/crash </dev/null
