@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use isopod_app::{Application, Author, Outcome, Release};
 use isopod_app_api::timeline::{Timeline, TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
-use isopod_log_archive::{Matches, Query};
+use isopod_log_archive::{Matches, Query, frames};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -319,4 +319,25 @@ fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
         new.iter().map(|(line, count)| (str::from_utf8(&line.text).unwrap(), *count)),
     );
     assert_eq!(found, [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1)]);
+}
+
+#[test]
+fn a_changed_byte_behind_a_right_checksum_crashes_no_reader() {
+    let fixture = Fixture::new();
+    let mut samples = batch(0, 1);
+    samples.push("shop", 0, &Sample::Usage("web", Usage::default()));
+    samples.push("shop", 0, &Sample::Size { volume: "db", bytes: u64::MAX });
+    fixture.store.append(&mut samples).unwrap();
+    let file = std::fs::read(fixture.day(0)).unwrap();
+    let payload = frames::decode(&file).next().unwrap();
+
+    for (index, byte) in
+        (0..payload.len()).flat_map(|index| [0, 1, 0x7f, 0xff].map(|it| (index, it)))
+    {
+        let mut changed = payload.to_vec();
+        changed[index] = byte;
+        let mut series = Series::new("shop", Range::by_minute(0, 599));
+        series.add_day(0, &frames::encode(&changed));
+        assert!(series.finish().domains.iter().all(|domain| domain.requests.len() == 10));
+    }
 }

@@ -89,5 +89,5 @@ kill -KILL "$(cat /run/isopod/engine.pid)"
 await test ! -e "/proc/$server/cwd"
 await isopod ps
 await pgrep -f '^isopod site-server'
-is 37 total domains requests
+is 12 total domains errors
 is 37 eval 'isopod logs --grep begun | wc -l'
