@@ -64,7 +64,7 @@ for _ in 1 2; do
 done
 await is 12 total domains errors
 await has 'its errors rose to 100.0 % of the requests, from 0.0 % in release 1' isopod releases
-fails 'after release 2, its errors rose' isopod status
+has 'after release 2, its errors rose' isopod status
 has 'ERROR: order' isopod explain shop --at 0s
 has 'release 2 by' isopod explain --at 0s
 [ "$(total volumes size_bytes)" -gt 0 ]
