@@ -23,6 +23,7 @@ mod health;
 mod problem;
 mod promotion;
 mod reads;
+pub mod timeline;
 pub mod upload;
 
 pub use access::{Exposure, NewToken, SiteDomain, Token, TokenSecret};

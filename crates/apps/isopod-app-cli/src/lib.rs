@@ -62,6 +62,8 @@ pub const COMMANDS: &[&Command] = &[
     &plain::RELEASES,
     &plain::CHECKPOINTS,
     &plain::FORK,
+    &plain::TIMELINE,
+    &plain::SEARCH_LOGS,
     &plain::APPS,
     &plain::TRASH_LIST,
     &plain::TRASH_RESTORE,

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::Change;
-use isopod_app_commands::{apps, checkpoints, fork, jobs, releases, trash};
+use isopod_app_commands::{apps, checkpoints, fork, jobs, logs, releases, timeline, trash};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::Command;
 use isopod_docker_cli::session::Session;
@@ -32,6 +32,14 @@ pub(super) static FORK: Command = fork::FORK.with_action(|session, flags| {
         };
         fork::run(&site).await
     })
+});
+
+pub(super) static TIMELINE: Command = timeline::TIMELINE.with_action(|session, flags| {
+    Box::pin(async move { timeline::run(&application(&session, &flags).await?).await })
+});
+
+pub(super) static SEARCH_LOGS: Command = logs::SEARCH.with_action(|session, flags| {
+    Box::pin(async move { logs::search(&application(&session, &flags).await?).await })
 });
 
 pub(super) static TRASH_LIST: Command = trash::LIST.with_action(|session, flags| {

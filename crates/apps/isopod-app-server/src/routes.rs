@@ -6,6 +6,7 @@ mod apps;
 mod checkpoints;
 mod images;
 mod operations;
+mod past;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -43,6 +44,9 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(images::list_images, images::import_images))
         .routes(routes!(images::export_image))
+        .routes(routes!(past::timeline))
+        .routes(routes!(past::logs))
+        .routes(routes!(past::comparison))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))

@@ -111,6 +111,13 @@ async fn keep_up(queue: Arc<Queue>) -> Result<()> {
         let data_root = queue.machine.data_root.clone();
         std::thread::Builder::new().spawn(move || tidy(&data_root))?;
     }
+
+    // Its syncs must not hold up the streams of events.
+    let shared = Arc::clone(&queue);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let collect = move || runtime.block_on(shared.collector.attend(&shared.machine.data_root));
+    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(collect)?;
+
     match checkpoints::attend(queue).await {}
 }
 

@@ -13,6 +13,7 @@ mod applications;
 mod checkpoints;
 mod cluster;
 mod cluster_application;
+mod comparison;
 mod connection;
 mod containers;
 mod engine;

@@ -30,6 +30,7 @@ const OVERVIEW: &[(&str, &[&str])] = &[
         "Run projects",
         &["up", "promote", "down", "apps", "releases", "rollback", "checkpoints", "fork", "watch"],
     ),
+    ("Look back", &["timeline", "search-logs"]),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
         "Containers",

@@ -113,6 +113,7 @@ fn program() -> Program {
                 ],
             ),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
+            ("Look back", &["timeline", "search-logs"]),
             ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
         ],
         examples: &[

@@ -179,6 +179,11 @@ fn postgresql_is_upgraded_with_one_command_and_returns_with_another() {
 }
 
 #[test]
+fn a_bad_release_is_found_in_the_timeline_and_the_logs() {
+    run("timeline");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }
