@@ -19,12 +19,13 @@ const EXEC_OUTPUT_BYTES: usize = MAX_MESSAGE_BYTES / 2 - 1024;
 impl Service {
     pub(crate) fn container(&self, id: &str) -> Result<PodContainer> {
         self.engine
+            .inspector
             .pod_container(id)
             .map_err(|_| Status::not_found(format!("container {id:?} not found")))
     }
 
     pub(crate) fn containers_of(&self, sandbox_id: &str) -> Vec<PodContainer> {
-        let mut all = self.engine.pod_containers();
+        let mut all = self.engine.inspector.pod_containers();
         all.retain(|container| container.member.sandbox_id == sandbox_id);
         all
     }
@@ -36,7 +37,7 @@ impl Service {
         sandbox_id: &str,
         labels: &BTreeMap<String, String>,
     ) -> Vec<PodContainer> {
-        let mut all = self.engine.pod_containers();
+        let mut all = self.engine.inspector.pod_containers();
         all.retain(|PodContainer { id: own, member, .. }| {
             own.starts_with(id)
                 && member.sandbox_id.starts_with(sandbox_id)
@@ -79,11 +80,8 @@ impl Service {
         member.image_ref = image.repo_digests.into_iter().next().unwrap_or(image.id);
 
         tracing::debug!(sandbox = sandbox.id, image = member.image_ref, "creating a container");
-        let created = match task {
-            Some(task) => self.engine.create_task_container(create, member, task).await,
-            None => self.engine.create_pod_container(create, member).await,
-        };
-        created.map_err(status)
+        let options = isopod_engine::CreateOptions { pod: Some(member), task, memo: String::new() };
+        Ok(self.engine.creator.create(create, options).await.map_err(status)?.id)
     }
 
     pub(crate) async fn start(self, id: String) -> Result<()> {
@@ -101,7 +99,7 @@ impl Service {
         }
 
         tracing::debug!(container = container.id, "starting a container");
-        self.engine.start_container(&container.id).await.map_err(status)
+        self.engine.tasks.start_container(&container.id).await.map_err(status)
     }
 
     pub(crate) async fn stop(self, id: String, timeout_s: i64) -> Result<()> {
@@ -109,27 +107,31 @@ impl Service {
         let (signal, timeout_s) =
             if timeout_s > 0 { (None, timeout_s) } else { (Some("KILL"), 30) };
         tracing::debug!(container = container.id, ?signal, timeout_s, "stopping a container");
-        idempotent(self.engine.stop_container(&container.id, signal, Some(timeout_s)).await)
+        idempotent(self.engine.tasks.stop_container(&container.id, signal, Some(timeout_s)).await)
     }
 
     pub(crate) async fn remove(self, id: String) -> Result<()> {
         let Ok(container) = self.container(&id) else { return Ok(()) };
         let options = RemoveContainer { force: true, volumes: true };
         tracing::debug!(container = container.id, "removing a container");
-        idempotent(self.engine.remove_container(&container.id, options).await)
+        idempotent(self.engine.containers.remove_container(&container.id, options).await)
     }
 
     /// Starts a process in a container; returns the session's id and streams.
     pub(crate) async fn spawn(&self, id: &str, request: CreateExec) -> Result<(String, Attached)> {
-        let session =
-            self.engine.create_exec(&self.container(id)?.id, request).await.map_err(status)?;
+        let session = self
+            .engine
+            .execs
+            .create_exec(&self.container(id)?.id, request)
+            .await
+            .map_err(status)?;
         let attached =
-            self.engine.start_exec(&session, StartExec::default()).await.map_err(status)?;
+            self.engine.execs.start_exec(&session, StartExec::default()).await.map_err(status)?;
         Ok((session, attached.ok_or_else(|| Status::internal("the process has no streams"))?))
     }
 
     pub(crate) async fn exit_code(&self, session: &str) -> Result<i32> {
-        let ended = self.engine.exec(session).await.map_err(status)?;
+        let ended = self.engine.execs.inspect(session).await.map_err(status)?;
         ended.exit_code.ok_or_else(|| Status::unknown("the process's exit code is unknown"))
     }
 
@@ -163,7 +165,7 @@ impl Service {
         let seconds = u64::try_from(request.timeout).ok().filter(|&seconds| seconds > 0);
         let limit = seconds.map_or(Duration::MAX, Duration::from_secs);
         if tokio::time::timeout(limit, collect).await.is_err() {
-            self.engine.kill_exec(&session);
+            self.engine.execs.kill_exec(&session);
             return Err(Status::deadline_exceeded(format!(
                 "timeout {}s exceeded",
                 request.timeout
@@ -182,7 +184,7 @@ impl Service {
         // The swarm tells its users why it stopped the task.
         if container.member.is_task
             && status.reason == "Error"
-            && self.engine.has_failed_health_check(&container.id)
+            && self.engine.health.has_failed_health_check(&container.id)
         {
             status.reason = "Unhealthy".to_owned();
         }

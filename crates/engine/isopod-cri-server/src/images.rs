@@ -19,7 +19,7 @@ use crate::service::{Result, Service, idempotent, status};
 
 impl Service {
     pub(crate) async fn find_image(&self, name: &str) -> Result<Option<v1::Image>> {
-        let details = match self.engine.image(name, None).await {
+        let details = match self.engine.images.inspect(name, None).await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             found => found.map_err(status)?,
         };
@@ -33,8 +33,13 @@ impl Service {
         };
         let user = details.config.user.split(':').next().unwrap_or_default();
         let uid = user.parse().ok().map(|value| v1::Int64Value { value });
-        let in_pods =
-            self.engine.pod_containers().iter().filter(|one| one.image_id == image.id).count();
+        let in_pods = self
+            .engine
+            .inspector
+            .pod_containers()
+            .iter()
+            .filter(|one| one.image_id == image.id)
+            .count();
         Ok(Some(v1::Image {
             repo_tags: qualified(&image.repo_tags),
             repo_digests: qualified(&image.repo_digests),
@@ -51,12 +56,13 @@ impl Service {
 
     /// Returns whether a limited socket gave an image this name. It must not shadow a registry.
     fn is_limited(&self, name: &str, id: &str) -> bool {
-        Reference::parse(name).is_ok_and(|reference| self.engine.is_limited_name(&reference, id))
+        Reference::parse(name)
+            .is_ok_and(|reference| self.engine.images.is_limited_name(&reference, id))
     }
 
     /// Adds to a failed pull why an image of that name is not used.
     async fn explain(&self, name: &str, error: Status) -> Status {
-        match self.engine.image(name, None).await {
+        match self.engine.images.inspect(name, None).await {
             Ok(local) if self.is_limited(name, &local.summary.id) => {
                 let advice = format!("to trust it, run `isopod tag {name} {name}`");
                 let message = format!(
@@ -79,8 +85,8 @@ impl Service {
         let request =
             PullImage { reference, auth: auth.map(credentials).transpose()?, ..Default::default() };
         let progress = match registries(metadata)? {
-            Some(registries) => self.engine.pull_image_through(request, &registries),
-            None => self.engine.pull_image(request).await,
+            Some(registries) => self.engine.images.pull_image_through(request, &registries),
+            None => self.engine.images.pull_image(request).await,
         };
 
         let mut progress = progress.map_err(status)?;
@@ -137,7 +143,7 @@ impl ImageService for Service {
         let only =
             request.into_inner().filter.and_then(|filter| filter.image).unwrap_or_default().image;
         let names = if only.is_empty() {
-            let all = self.engine.images(ListImages::default()).await.map_err(status)?;
+            let all = self.engine.images.list(ListImages::default()).await.map_err(status)?;
             all.into_iter().map(|image| image.id).collect()
         } else {
             vec![only]
@@ -170,7 +176,7 @@ impl ImageService for Service {
             Reference::parse(&name).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let present = self.find_image(&name).await?;
         let is_local = present.is_some_and(|image| {
-            reference.digest().is_none() && !self.engine.was_pulled(&reference, &image.id)
+            reference.digest().is_none() && !self.engine.images.was_pulled(&reference, &image.id)
         });
         // The agent asks for a copy from another node only if the original is gone.
         let is_copy = self.shared_image(name.clone()).await.is_ok_and(|it| it.origin.is_some());
@@ -236,7 +242,7 @@ impl ImageService for Service {
         &self,
         _: Request<v1::ImageFsInfoRequest>,
     ) -> Reply<v1::ImageFsInfoResponse> {
-        let budgets = self.engine.budget_usage().await.map_err(status)?;
+        let budgets = self.engine.budgets.budget_usage().await.map_err(status)?;
         let images = budgets.iter().find(|budget| budget.name == "images");
         let mut usage = self.file_system(images.map_or(0, |budget| budget.used_bytes), 0);
         usage.inodes_used = None;

@@ -38,7 +38,7 @@ pub(crate) async fn apply(
     if let Some(directory) = pod.annotations.get(DEFAULT_DIRECTORY)
         && create.config.working_dir.is_empty()
     {
-        let image = engine.image(&create.config.image, None).await.map_err(status)?;
+        let image = engine.images.inspect(&create.config.image, None).await.map_err(status)?;
         if image.config.working_dir.is_empty() {
             create.config.working_dir.clone_from(directory);
         }

@@ -222,9 +222,9 @@ impl RuntimeService for Service {
             container.member.resources.clone(),
             request.linux.unwrap_or_default(),
         );
-        finish(
-            async move { engine.resize_pod_container(&container.id, limits).await.map_err(status) },
-        )
+        finish(async move {
+            engine.containers.resize_pod_container(&container.id, limits).await.map_err(status)
+        })
         .await?;
         Ok(Response::new(UpdateContainerResourcesResponse {}))
     }
@@ -234,7 +234,7 @@ impl RuntimeService for Service {
         request: Request<ReopenContainerLogRequest>,
     ) -> Reply<ReopenContainerLogResponse> {
         let container = self.container(&request.get_ref().container_id)?;
-        self.engine.reopen_log(&container.id).await.map_err(status)?;
+        self.engine.logs.reopen_log(&container.id).await.map_err(status)?;
         Ok(Response::new(ReopenContainerLogResponse {}))
     }
 
@@ -245,7 +245,7 @@ impl RuntimeService for Service {
     ) -> Reply<BoxStream<ContainerEventResponse>> {
         let (sender, receiver) = tokio::sync::mpsc::channel(16);
         let service = self.clone();
-        let mut events = self.engine.pod_events();
+        let mut events = self.engine.events.pod_events();
         tokio::spawn(async move {
             while let Ok(event) = events.recv().await {
                 if sender.send(Ok(service.describe(event))).await.is_err() {

@@ -31,7 +31,7 @@ impl Service {
     /// Gives a sandbox's address to the container that it stands for, if that is running already.
     pub(crate) async fn lend_address(&self, sandbox: &Sandbox) {
         if let Some(container) = sandbox.borrower()
-            && let Err(error) = self.engine.refresh_overlay(container).await
+            && let Err(error) = self.engine.networks.refresh_overlay(container).await
         {
             tracing::error!(container, error = %error.full_message(), "cannot attach to overlays");
         }

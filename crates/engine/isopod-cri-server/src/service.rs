@@ -28,7 +28,7 @@ impl Service {
     pub(crate) async fn open(engine: Arc<Engine>) -> Result<Self> {
         let shared = Arc::clone(&engine);
         let pods = Arc::new(blocking(move || Pods::open(shared)).await?);
-        engine.set_overlay_driver(Arc::<Pods>::downgrade(&pods));
+        engine.networks.set_overlay_driver(Arc::<Pods>::downgrade(&pods));
         let service = Self {
             engine,
             pods,

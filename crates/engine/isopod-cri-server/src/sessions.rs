@@ -125,7 +125,7 @@ impl Service {
         forward_stdin(client, &mut attached);
         if self.relay(client, attached, id, Some(&session)).await.is_none() && tty {
             // Nobody can reach this terminal again.
-            self.engine.kill_exec(&session);
+            self.engine.execs.kill_exec(&session);
         }
         self.exit_code(&session).await
     }
@@ -144,8 +144,9 @@ impl Service {
             return Ok(0);
         }
 
-        let config = self.engine.container(&container.id, false).await.map_err(status)?.config;
-        let mut attached = self.engine.attach_container(id, streams).await.map_err(status)?;
+        let config =
+            self.engine.inspector.container(&container.id, false).await.map_err(status)?.config;
+        let mut attached = self.engine.logs.attach_container(id, streams).await.map_err(status)?;
         let typing = forward_stdin(client, &mut attached);
         // If the container's stdin stays open, the end of the client's detaches, as in containerd.
         // `kubectl run --leave-stdin-open` would otherwise never return.
@@ -178,8 +179,8 @@ impl Service {
                 let Some((height, width)) = parse_size(&message) else { continue };
                 // The process may have exited.
                 let _ = match exec {
-                    Some(exec) => self.engine.resize_exec(exec, height, width).await,
-                    None => self.engine.resize_container(id, height, width).await,
+                    Some(exec) => self.engine.execs.resize_exec(exec, height, width).await,
+                    None => self.engine.logs.resize_container(id, height, width).await,
                 };
             }
             pending().await

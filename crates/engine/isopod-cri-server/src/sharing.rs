@@ -68,7 +68,7 @@ impl Service {
             let blobs = blobs(&describe(&engine, &request.name)?)?;
             let blob = blobs.iter().find(|blob| blob.digest.to_string() == request.digest);
             let blob = blob.ok_or_else(|| not_shared(&request.digest))?;
-            let content = engine.images_store().content();
+            let content = engine.images.store().content();
             Ok(content.blob(&blob.digest).map_err(ImageError::from)?.into_file())
         })
         .await?;
@@ -94,7 +94,7 @@ impl Service {
         let engine = self.engine.clone();
         blocking(move || {
             let mut digests = Vec::from_iter(blobs(&image)?.into_iter().map(|blob| blob.digest));
-            digests.retain(|digest| !engine.images_store().content().contains(digest));
+            digests.retain(|digest| !engine.images.store().content().contains(digest));
             digests.sort_unstable();
             digests.dedup();
             Ok(digests.iter().map(Digest::to_string).collect())
@@ -112,7 +112,7 @@ impl Service {
             // A broken stream leaves a blob incomplete, which the store reports.
             let chunks = std::iter::from_fn(|| runtime.block_on(chunks.message()).ok().flatten());
             store(&engine, &image, chunks)?;
-            runtime.block_on(engine.trust_image_name(&image.name, &image.id))
+            runtime.block_on(engine.images.trust_image_name(&image.name, &image.id))
         })
         .await
     }
@@ -120,13 +120,14 @@ impl Service {
 
 fn describe(engine: &Engine, name: &str) -> isopod_engine::Result<v1::SharedImage> {
     let reference = tagged_reference(name)?;
-    let store = engine.images_store();
+    let store = engine.images.store();
     let name = reference.to_string();
     let named_at = store.tagged_at(&name)?.ok_or_else(|| not_shared(&name))?;
     let image = store.resolve(&name, None)?;
     let id = image.id.to_string();
-    let is_withheld = engine.is_limited_name(&reference, &id) || image.artifact_type.is_some();
-    if engine.was_pulled(&reference, &id) || is_withheld {
+    let is_withheld =
+        engine.images.is_limited_name(&reference, &id) || image.artifact_type.is_some();
+    if engine.images.was_pulled(&reference, &id) || is_withheld {
         return Err(not_shared(&name));
     }
     let manifest = store.content().read(&image.manifest.digest, store.limits().document_bytes);
@@ -148,7 +149,7 @@ fn store(
     image: &v1::SharedImage,
     chunks: impl Iterator<Item = v1::BlobChunk>,
 ) -> isopod_engine::Result<()> {
-    let store = engine.images_store();
+    let store = engine.images.store();
     let name = tagged_reference(&image.name)?.to_string();
     let transaction = store.begin(&format!("copy {name}"))?;
     let blobs = blobs(image)?;
@@ -178,7 +179,7 @@ fn write_records(engine: &Engine, name: &str, records: &[Record]) -> isopod_engi
     let mut batch = Batch::new();
     for (key, _) in engine.journal().scan(PREFIX) {
         let other = &key[PREFIX.len()..];
-        if other != name && engine.images_store().tagged_at(other)?.is_none() {
+        if other != name && engine.images.store().tagged_at(other)?.is_none() {
             batch = batch.delete(key);
         }
     }

@@ -27,7 +27,7 @@ fn value(value: u64) -> Option<UInt64Value> {
 
 impl Service {
     async fn read_counters(&self, id: &str) -> Option<Stats> {
-        self.engine.container_stats(id, false, true).await.ok()?.recv().await?.ok()
+        self.engine.inspector.container_stats(id, false, true).await.ok()?.recv().await?.ok()
     }
 
     /// Returns `None` for a container that was removed meanwhile.
@@ -36,9 +36,9 @@ impl Service {
         let timestamp = nanos(counters.read);
         let mut sample = lock(&self.samples).get(&container.id).copied().unwrap_or_default();
         if sample.disk.is_none_or(|(time, ..)| time.elapsed() > DISK_PERIOD) {
-            let usage = self.engine.writable_layer_usage(&container.id).await.ok();
+            let usage = self.engine.images.writable_layer_usage(&container.id).await.ok();
             sample.disk = usage.map(|usage| (Instant::now(), usage.bytes, usage.entries));
-            lock(&self.samples).retain(|id, _| self.engine.pod_container(id).is_ok());
+            lock(&self.samples).retain(|id, _| self.engine.inspector.pod_container(id).is_ok());
         }
         let cpu = counters.cgroup.as_ref().map(|cgroup| {
             let total = cgroup.cpu.total;

@@ -173,8 +173,8 @@ impl Task {
             // After a reboot the earlier container still has the name.
             let force = RemoveContainer { force: true, volumes: true };
             let container = &self.settings.attachment;
-            if engine.pod_container(container).is_ok()
-                && let Err(error) = engine.remove_container(container, force).await
+            if engine.inspector.pod_container(container).is_ok()
+                && let Err(error) = engine.containers.remove_container(container, force).await
             {
                 let error = error.full_message();
                 tracing::warn!(container, error, "cannot remove an earlier attachment");

@@ -113,8 +113,8 @@ impl Reload {
     /// Takes over what may change while the engine runs. A mistake changes nothing.
     fn carry_out(&self, engine: &Engine) {
         let outcome = Settings::load(self.given.clone()).and_then(|settings| {
-            engine.reload(settings.engine.live).map_err(DaemonError::Open)?;
-            engine.set_default_shm_size(settings.engine.shm_size_bytes);
+            engine.settings.reload(settings.engine.live).map_err(DaemonError::Open)?;
+            engine.settings.set_shm_size(settings.engine.shm_size_bytes);
             self.log_level.set(settings.log_level);
             Ok(())
         });
@@ -169,7 +169,7 @@ async fn daemon(
     if settings.has_unused_tls {
         tracing::warn!("tlsverify has no effect: add --host tcp://ADDRESS:2376 to open a port");
     }
-    let engine = Engine::open_with(settings.engine, settings.open_options).await;
+    let engine = Engine::open(settings.engine, settings.open_options).await;
     let engine = engine.map_err(DaemonError::Open)?;
     for start in additions.front_ends {
         start(engine.clone()).await;
@@ -186,7 +186,7 @@ async fn daemon(
     notify::send("STOPPING=1");
     if host::is_shutting_down(engine.config().rootless).await {
         tracing::info!("the host is shutting down: stopping containers");
-        engine.stop_containers_for_shutdown().await;
+        engine.tasks.stop_containers_for_shutdown().await;
     } else {
         tracing::info!("containers keep running");
         engine.hold_dns_queries().await;

@@ -42,7 +42,7 @@ pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
         .find(|extension| extension.name == call.name)
         .copied()
         .ok_or_else(|| ApiError::not_found("page not found"))?;
-    let images = call.api.engine.images_store().clone();
+    let images = call.api.engine.images.store().clone();
     let request = call.bytes().await?;
     let body = Body::produced(move |output| async move {
         let (lines, mut coming) = mpsc::channel(LINES);

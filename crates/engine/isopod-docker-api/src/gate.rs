@@ -86,7 +86,7 @@ impl Gates {
 
 /// Listens on every limited socket. A socket that fails is logged, and does not stop the others.
 pub(crate) fn open_all(api: &Arc<Api>) {
-    for socket in api.engine.sockets() {
+    for socket in api.engine.sockets.list() {
         let name = socket.name.clone();
         if let Err(error) = open(api, socket) {
             let error = isopod_base::chain(&error);

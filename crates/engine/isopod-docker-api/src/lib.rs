@@ -7,9 +7,9 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use isopod_docker_api::{Listener, Owner, serve};
-//! use isopod_engine::{Config, Engine};
+//! use isopod_engine::{Config, Engine, OpenOptions};
 //!
-//! let engine = Engine::open(Config::for_host()?).await?;
+//! let engine = Engine::open(Config::for_host()?, OpenOptions::default()).await?;
 //! let listener = Listener::bind("/run/isopod.sock".as_ref(), Owner::default())?;
 //! serve(engine, vec![listener], &[], std::future::pending()).await;
 //! # Ok(())

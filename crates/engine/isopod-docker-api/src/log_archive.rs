@@ -42,7 +42,7 @@ pub(crate) struct Pending {
 impl Pending {
     /// Reads the log, if the container is one of an application's services.
     pub(crate) async fn read(engine: &Engine, name: &str) -> Option<Self> {
-        let container = engine.container(name, false).await.ok()?;
+        let container = engine.inspector.container(name, false).await.ok()?;
         let label = |name: &str| container.config.labels.get(name).map(String::as_str);
         let directory = application_directory(engine, label(PROJECT_LABEL)?).ok()?;
         // The output of `compose run` went to its user, and may be a dump or a secret.
@@ -54,7 +54,7 @@ impl Pending {
         let mut log = Log::new(service, &format!("{service}-{}", label(NUMBER_LABEL)?));
         let options =
             ReadLogs { stdout: true, stderr: true, tail: Some(LINES_MAX), ..ReadLogs::default() };
-        let mut lines = engine.container_logs(&container.id, options).await.ok()?.lines;
+        let mut lines = engine.logs.container_logs(&container.id, options).await.ok()?.lines;
         while let Some(Ok(line)) = lines.recv().await {
             let stream = if line.stream == StreamKind::Stderr { "stderr" } else { "stdout" };
             let start = format!("{} {stream} ", line.time.rfc3339_nanos());

@@ -86,7 +86,7 @@ pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
 
 /// Starts the proxy if a new container asks for it.
 pub(crate) async fn notice(api: &Api, id: &str) {
-    let created = api.engine.container(id, false).await;
+    let created = api.engine.inspector.container(id, false).await;
     if created.is_ok_and(|it| asks_for_proxy(api.engine.config(), &it.config.labels)) {
         api.proxy.demand.notify_one();
     }
@@ -230,7 +230,7 @@ async fn start(config: &Config) -> io::Result<()> {
 
 async fn has_customers(api: &Api) -> bool {
     let options = ListContainers { all: true, ..ListContainers::default() };
-    let all = api.engine.containers(options).await.unwrap_or_default();
+    let all = api.engine.inspector.containers(options).await.unwrap_or_default();
     all.iter().any(|it| asks_for_proxy(api.engine.config(), &it.config.labels))
 }
 

@@ -39,7 +39,7 @@ struct OldLog {
 
 /// Keeps images, the build cache and logs within their disk budgets.
 #[derive(Debug)]
-pub(crate) struct BudgetService {
+pub struct BudgetService {
     config: Arc<Config>,
     settings: Arc<LiveSettings>,
     containers: Arc<ContainerStore>,
@@ -121,7 +121,7 @@ impl BudgetService {
     }
 
     /// Returns each budget's usage, and the part that is reclaimable.
-    pub(crate) async fn budget_usage(&self) -> Result<Vec<BudgetUsage>> {
+    pub async fn budget_usage(&self) -> Result<Vec<BudgetUsage>> {
         let budgets = self.settings.live_config().budgets;
         let images = self.images.image_budget(u64::MAX, Duration::ZERO).await?;
         let cache = self.builds.build_cache().await?;

@@ -17,7 +17,7 @@ const POD_EVENT_BACKLOG: usize = 256;
 
 /// Publishes Docker's events, and those of pods' containers.
 #[derive(Debug)]
-pub(crate) struct EventService {
+pub struct EventService {
     inner: Mutex<Inner>,
     pod_events: broadcast::Sender<PodEvent>,
 }
@@ -132,7 +132,7 @@ impl EventService {
 
     /// Returns the retained events that the request selects, then new ones. A subscriber that lags
     /// by more than 1024 events is disconnected.
-    pub(crate) async fn events(&self, request: SubscribeEvents) -> Result<mpsc::Receiver<Event>> {
+    pub async fn subscribe(&self, request: SubscribeEvents) -> Result<mpsc::Receiver<Event>> {
         let since = match (request.since, request.until) {
             // Docker tells the past when only its end is given.
             (None, Some(until)) if until <= Timestamp::now() => Some(Timestamp::default()),
@@ -146,7 +146,7 @@ impl EventService {
     }
 
     /// Subscribes to the changes of pods' containers.
-    pub(crate) fn pod_events(&self) -> broadcast::Receiver<PodEvent> {
+    pub fn pod_events(&self) -> broadcast::Receiver<PodEvent> {
         self.pod_events.subscribe()
     }
 

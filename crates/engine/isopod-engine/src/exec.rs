@@ -21,7 +21,7 @@ const REMEMBERED: usize = 256;
 
 /// Runs exec sessions. They end with their container and are not durable.
 #[derive(Debug)]
-pub(crate) struct ExecService {
+pub struct ExecService {
     containers: Arc<ContainerStore>,
     specs: Arc<SpecService>,
 
@@ -143,7 +143,7 @@ impl ExecService {
 
 impl ExecService {
     /// Creates an exec session in a running container, and returns its ID.
-    pub(crate) async fn create_exec(&self, container: &str, request: CreateExec) -> Result<String> {
+    pub async fn create_exec(&self, container: &str, request: CreateExec) -> Result<String> {
         let name = container;
         let container = self.containers.find(name)?;
         match container.status() {
@@ -196,7 +196,7 @@ impl ExecService {
     }
 
     /// Starts the process of a session. Returns its streams, unless it is detached.
-    pub(crate) async fn start_exec(
+    pub async fn start_exec(
         self: &Arc<Self>,
         id: &str,
         options: StartExec,
@@ -299,7 +299,7 @@ impl ExecService {
     }
 
     /// Returns the details of an exec session.
-    pub(crate) async fn exec(&self, id: &str) -> Result<ExecDetails> {
+    pub async fn inspect(&self, id: &str) -> Result<ExecDetails> {
         let session = self.find(id)?;
         let state = *session.state();
         Ok(ExecDetails {
@@ -313,7 +313,7 @@ impl ExecService {
     }
 
     /// Sets the size of a session's terminal.
-    pub(crate) async fn resize_exec(&self, id: &str, height: u16, width: u16) -> Result<()> {
+    pub async fn resize_exec(&self, id: &str, height: u16, width: u16) -> Result<()> {
         let session = self.find(id)?;
         let container = self.containers.find(&session.container_id)?;
         if !session.state().running {
@@ -325,7 +325,7 @@ impl ExecService {
     }
 
     /// Kills the process of a session, if it runs.
-    pub(crate) fn kill_exec(&self, id: &str) {
+    pub fn kill_exec(&self, id: &str) {
         let Ok(session) = self.find(id) else {
             return;
         };

@@ -30,7 +30,7 @@ const HEALTH_FILE: &str = "health.json";
 
 /// Runs containers' health checks, as exec sessions.
 #[derive(Debug)]
-pub(crate) struct HealthService {
+pub struct HealthService {
     config: Arc<Config>,
     containers: Arc<ContainerStore>,
     execs: Arc<ExecService>,
@@ -252,7 +252,7 @@ impl HealthService {
             return Ok(None);
         }
 
-        Ok(Some(self.execs.exec(&id).await?.exit_code.unwrap_or(-1)))
+        Ok(Some(self.execs.inspect(&id).await?.exit_code.unwrap_or(-1)))
     }
 
     /// Applies and stores a check's result, and reports a change of the status.
@@ -288,7 +288,7 @@ impl HealthService {
 
     /// Returns whether a container's health check has failed `retries` times in a row. Unlike the
     /// health status, this does not change when the container ends.
-    pub(crate) fn has_failed_health_check(&self, id: &str) -> bool {
+    pub fn has_failed_health_check(&self, id: &str) -> bool {
         let Ok(container) = self.containers.find(id) else { return false };
         let stated = container.look(|record| Some(record.config.healthcheck.as_ref()?.retries));
         let retries = stated.filter(|retries| *retries > 0).unwrap_or(RETRIES);

@@ -7,15 +7,15 @@
 //!
 //! ```no_run
 //! # async fn example() -> isopod_engine::Result<()> {
-//! use isopod_engine::{Config, CreateContainer, Engine, WaitCondition};
+//! use isopod_engine::{Config, CreateContainer, CreateOptions, Engine, OpenOptions, WaitCondition};
 //!
-//! let engine = Engine::open(Config::for_host()?).await?;
+//! let engine = Engine::open(Config::for_host()?, OpenOptions::default()).await?;
 //! let mut request = CreateContainer::default();
 //! request.config.image = "debian".into();
 //! request.config.cmd = Some(vec!["true".into()]);
-//! let id = engine.create_container(request).await?.id;
-//! let exit = engine.wait_container(&id, WaitCondition::NextExit).await?;
-//! engine.start_container(&id).await?;
+//! let id = engine.creator.create(request, CreateOptions::default()).await?.id;
+//! let exit = engine.tasks.wait_container(&id, WaitCondition::NextExit).await?;
+//! engine.tasks.start_container(&id).await?;
 //! assert_eq!(exit.result().await.exit_code, 0);
 //! # Ok(())
 //! # }
@@ -68,23 +68,33 @@ mod trace;
 mod tree;
 mod volumes;
 
-pub use access::{CreateSocket, Permission, Scope, Socket};
+pub use access::{CreateSocket, Permission, Scope, Socket, SocketService};
+pub use budgets::BudgetService;
 pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBounds, Keychain};
-pub use builds::{ClientContexts, ContextTransfer};
+pub use builds::{BuildService, ClientContexts, ContextTransfer};
 pub use config::{Config, Proxies};
+pub use containers::ContainerService;
+pub use creation::{ContainerCreator, CreateOptions};
 pub use data_root::{check_data_root, foreign_engine};
-pub use engine::Engine;
-pub use engine::OpenOptions;
+pub use engine::{Engine, OpenOptions};
 pub use error::{Error, ErrorKind, Result};
-pub use images::ImageFiles;
+pub use events::EventService;
+pub use exec::ExecService;
+pub use files::FileService;
+pub use health::HealthService;
+pub use images::{ImageFiles, ImageService};
+pub use inspect::InspectService;
 pub use isopod_network::pools::Pool as AddressPool;
 pub use isopod_network::{FirewallMode, Subnet};
-pub use live::{Budgets, LiveConfig};
+pub use live::{Budgets, LiveConfig, LiveSettings};
+pub use logs::LogService;
 pub use model::*;
-pub use networks::OverlayDriver;
 pub use networks::{NetworkOptions, TakeOver, network_names, predefined_network_id};
-pub use spec::apparmor_profile;
+pub use networks::{NetworkService, OverlayDriver};
+pub use spec::{SpecService, apparmor_profile};
 pub use streams::{Attached, InputSink, OutputStream};
-pub use tasks::ContainerWait;
+pub use system::SystemService;
+pub use tasks::{ContainerWait, TaskService};
 pub use times::parse as parse_time;
+pub use volumes::VolumeService;
 pub use {isopod_oci::runtime::IdMapping, spec::IdMappings};

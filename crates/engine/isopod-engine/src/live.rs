@@ -70,7 +70,7 @@ impl Default for Budgets {
 
 /// The current settings, and the registry client that was made from them.
 #[derive(Debug)]
-pub(crate) struct LiveSettings {
+pub struct LiveSettings {
     events: Arc<EventService>,
 
     engine_id: String,
@@ -122,12 +122,13 @@ impl LiveSettings {
         self.shm_size_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_shm_size(&self, bytes: u64) {
+    /// Changes the size of `/dev/shm` for the containers that are created from now on.
+    pub fn set_shm_size(&self, bytes: u64) {
         self.shm_size_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Changes settings. If one of them is wrong, all stay as they were.
-    pub(crate) fn reload(&self, config: LiveConfig) -> Result<()> {
+    pub fn reload(&self, config: LiveConfig) -> Result<()> {
         let transfer = new_transfer(&config, &self.proxies)?;
         let mut attributes = attributes(&config);
 

@@ -21,7 +21,7 @@ const WITHOUT_GROUPS_V1: &str = "WARNING: Running in rootless-mode without cgrou
 
 /// Reports on the engine as a whole.
 #[derive(Debug)]
-pub(crate) struct SystemService {
+pub struct SystemService {
     config: Arc<Config>,
     host: Arc<Host>,
     events: Arc<EventService>,
@@ -63,11 +63,11 @@ impl SystemService {
     }
 
     /// Describes the engine and its host.
-    pub(crate) async fn info(&self) -> Result<Info> {
+    pub async fn info(&self) -> Result<Info> {
         let statuses: Vec<_> =
             self.containers.listed().iter().map(|container| container.status()).collect();
         let count = |status: Status| statuses.iter().filter(|&&s| s == status).count();
-        let images = self.images.images(ListImages::default()).await?.len();
+        let images = self.images.list(ListImages::default()).await?.len();
         let uname = rustix::system::uname();
         let text = |value: &std::ffi::CStr| value.to_string_lossy().into_owned();
         let (operating_system, os_version) = distribution();
@@ -200,7 +200,8 @@ impl SystemService {
     }
 
     /// Returns the versions of isopod and of the kernel.
-    pub(crate) fn version(&self) -> Version {
+    #[must_use]
+    pub fn version(&self) -> Version {
         Version {
             version: isopod_base::version::current().into(),
             commit: isopod_base::version::commit().into(),
@@ -217,7 +218,7 @@ impl SystemService {
     }
 
     /// Returns the disk usage.
-    pub(crate) async fn disk_usage(&self) -> Result<DiskUsage> {
+    pub async fn disk_usage(&self) -> Result<DiskUsage> {
         let store = std::sync::Arc::clone(self.images.store());
         let layers_bytes = blocking(move || {
             let usage = store
@@ -230,7 +231,7 @@ impl SystemService {
         Ok(DiskUsage {
             images: self
                 .images
-                .images(ListImages { shared_size: true, ..ListImages::default() })
+                .list(ListImages { shared_size: true, ..ListImages::default() })
                 .await?,
             layers_bytes,
             containers: self.inspector.containers(list).await?,

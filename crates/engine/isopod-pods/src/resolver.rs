@@ -94,7 +94,7 @@ impl dns::Upstream for TaskView {
     fn servers(&self) -> Vec<SocketAddr> {
         match &self.dns.upstream {
             Upstream::Engine => {
-                self.engine.upgrade().map(|it| it.name_servers()).unwrap_or_default()
+                self.engine.upgrade().map(|it| it.networks.name_servers()).unwrap_or_default()
             }
             Upstream::Servers(servers) => {
                 servers.iter().map(|it| SocketAddr::new(*it, 53)).collect()

@@ -265,7 +265,7 @@ impl Subnets {
         match place {
             Place::Pinned(path, addresses) => Some((path.clone(), addresses.clone())),
             Place::Container(id) => {
-                let (pid, link) = self.engine.upgrade()?.running_overlay_link(id)?;
+                let (pid, link) = self.engine.upgrade()?.networks.running_overlay_link(id)?;
                 let path = format!("/proc/{pid}/ns/net").into();
                 (link.interface.id == sandbox_id).then_some((path, link.subnet_addresses))
             }

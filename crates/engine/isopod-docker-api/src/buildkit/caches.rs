@@ -147,12 +147,12 @@ impl Solve<'_> {
         match place {
             Place::Registry(name) => {
                 let auth = credentials(session, name).await;
-                let pushed = engine.push_image_as(image, name, auth).await;
+                let pushed = engine.images.push_image_as(image, name, auth).await;
                 pushed.map_err(|error| Status::unknown(error.full_message()))
             }
             Place::Directory(path) => {
                 let session = session.ok_or_else(no_session)?;
-                let store = Arc::clone(engine.images_store());
+                let store = Arc::clone(engine.images.store());
                 let sent =
                     send_blobs(store, image, session, &format!("local:{path}"), true).await?;
                 let descriptor = serde_json::to_string(&sent).expect("plain data");

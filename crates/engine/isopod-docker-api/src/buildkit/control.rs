@@ -93,7 +93,7 @@ impl Control for Server {
         request: Request<DiskUsageRequest>,
     ) -> Result<Response<DiskUsageResponse>, Status> {
         let what = filters(&request.into_inner().filter)?;
-        let usage = self.0.engine.build_cache().await.map_err(|error| failed(&error))?;
+        let usage = self.0.engine.builds.build_cache().await.map_err(|error| failed(&error))?;
         let wanted = |one: &CacheUsage| {
             (what.ids.is_empty() || what.ids.contains(&one.id))
                 && what.kind.as_ref().is_none_or(|kind| kind == one.kind)
@@ -115,13 +115,14 @@ impl Control for Server {
             min_free_bytes: bytes(request.min_free_bytes),
         };
         let mut what = filters(&request.filter)?;
-        what.keep_bytes = engine.cache_to_keep(bounds).await.map_err(|error| failed(&error))?;
+        what.keep_bytes =
+            engine.builds.cache_to_keep(bounds).await.map_err(|error| failed(&error))?;
         what.unused_since = bytes(request.keep_duration).map(|nanos| {
             let now = isopod_base::times::Timestamp::now().nanos();
             let kept = Duration::from_nanos(nanos).as_nanos();
             isopod_base::times::Timestamp::from_nanos(now - i128::try_from(kept).unwrap_or(0))
         });
-        let before = engine.build_cache().await.map_err(|error| failed(&error))?;
+        let before = engine.builds.build_cache().await.map_err(|error| failed(&error))?;
         let pruned = engine.prune_build_cache(what).await.map_err(|error| failed(&error))?;
         let gone = before.into_iter().filter(move |one| pruned.ids.contains(&one.id));
         let gone: Self::PruneStream = Box::pin(tokio_stream::iter(gone.map(record).map(Ok)));
@@ -148,7 +149,7 @@ pub(super) fn worker(engine: &Engine) -> Worker {
     let snapshotter = "org.mobyproject.buildkit.worker.snapshotter";
     let mut labels = HashMap::from([(snapshotter.to_owned(), "overlayfs".to_owned())]);
     // What `--add-host NAME:host-gateway` stands for, which the client looks up itself.
-    if let Some(gateway) = engine.host_gateways().first() {
+    if let Some(gateway) = engine.networks.host_gateways().first() {
         let label = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
         labels.insert(label.to_owned(), gateway.to_string());
     }
@@ -165,7 +166,7 @@ pub(super) fn worker(engine: &Engine) -> Worker {
 }
 
 fn version(engine: &Engine) -> Version {
-    let version = engine.version();
+    let version = engine.system.version();
     Version {
         package: "isopod".to_owned(),
         version: format!("isopod {}", version.version),

@@ -75,7 +75,7 @@ impl Solve<'_> {
         let mut request = options.request;
         let file = Definition { name: options.filename, ..Definition::default() };
         file.name.clone_into(&mut request.dockerfile);
-        match self.api.engine.build_image(request, options.extra, archive).await {
+        match self.api.engine.builds.build_image(request, options.extra, archive).await {
             Ok(stream) => Ok((file, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
         }
@@ -170,7 +170,12 @@ impl Solve<'_> {
         options.request.filtered = true;
         let client =
             Client { _agents: agents, directories: Some(Directories { contexts, transfers }) };
-        match self.api.engine.build_image(options.request, options.extra, bundle(&file.text)).await
+        match self
+            .api
+            .engine
+            .builds
+            .build_image(options.request, options.extra, bundle(&file.text))
+            .await
         {
             Ok(stream) => Ok((file, client, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
@@ -182,7 +187,8 @@ impl Solve<'_> {
         if file.agents.is_empty() {
             return Ok(None);
         }
-        let offered = Agents::offer(session, &file.agents, self.api.engine.build_scratch()).await;
+        let offered =
+            Agents::offer(session, &file.agents, self.api.engine.builds.build_scratch()).await;
         offered.map(Some).map_err(|error| Status::internal(format!("forward SSH agents: {error}")))
     }
 }

@@ -66,7 +66,7 @@ impl Temporaries {
 
     /// Records the stored images, one of which may equal an image that is about to be received.
     async fn keep_existing(&mut self) -> Result<(), Status> {
-        let images = Arc::clone(self.engine.images_store());
+        let images = Arc::clone(self.engine.images.store());
         let listed = tokio::task::spawn_blocking(move || images.list()).await;
         let listed = listed.map_err(|error| Status::internal(error.to_string()))?;
         let listed = listed.map_err(|error| Status::internal(error.to_string()))?;
@@ -96,7 +96,7 @@ impl Drop for Temporaries {
 
 /// Removes a temporary name, and its image too unless that is among `existing`.
 async fn remove_name(engine: &Arc<Engine>, name: String, existing: Arc<HashSet<Digest>>) {
-    let images = Arc::clone(engine.images_store());
+    let images = Arc::clone(engine.images.store());
     let temporary = name.clone();
     let untagged = tokio::task::spawn_blocking(move || {
         let is_kept = images.resolve(&temporary, None).is_ok_and(|it| existing.contains(&it.id));
@@ -157,7 +157,7 @@ impl Solve<'_> {
         name: String,
     ) -> Result<(), String> {
         let source = session.content_store(&image.store).map_err(|error| error.to_string())?;
-        let images = Arc::clone(self.api.engine.images_store());
+        let images = Arc::clone(self.api.engine.images.store());
         let digest = image.digest.clone();
         let platforms = [platforms, &[platform::host()]].concat();
         let runtime = Handle::current();

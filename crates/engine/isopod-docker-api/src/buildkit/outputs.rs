@@ -70,7 +70,7 @@ impl Solve<'_> {
                 "the tar output holds one platform: use type=local or type=oci",
             ));
         }
-        let files = self.api.engine.image_files(image, None).await.map_err(failed)?;
+        let files = self.api.engine.images.image_files(image, None).await.map_err(failed)?;
         session.send_archive(place, ReceiverStream::new(files.archive())).await.map_err(interrupted)
     }
 
@@ -82,7 +82,7 @@ impl Solve<'_> {
         session: &Session,
     ) -> Result<u64, Status> {
         let saved = if names.is_empty() { vec![image.to_owned()] } else { names.to_vec() };
-        let archive = self.api.engine.save_images(saved, None, 0).await.map_err(failed)?;
+        let archive = self.api.engine.images.save_images(saved, None, 0).await.map_err(failed)?;
         session.send_archive(place, ReceiverStream::new(archive)).await.map_err(interrupted)
     }
 
@@ -92,7 +92,7 @@ impl Solve<'_> {
         session: &Session,
         response: &mut Response,
     ) -> Result<u64, Status> {
-        let images = Arc::clone(self.api.engine.images_store());
+        let images = Arc::clone(self.api.engine.images.store());
         let target = send_blobs(images, image, session, "export", false).await?;
         let descriptor = serde_json::to_vec(&target).expect("plain data");
         response.insert("containerimage.descriptor".to_owned(), STANDARD.encode(descriptor));
@@ -117,11 +117,14 @@ impl Solve<'_> {
             let host = [isopod_images::platform::host()];
             for platform in if platforms.is_empty() { &host } else { platforms } {
                 let name = isopod_images::platform::format(platform).replace('/', "_");
-                let files = engine.image_files(image, Some(platform.clone())).await;
+                let files = engine.images.image_files(image, Some(platform.clone())).await;
                 trees.insert(name, files.map_err(failed)?);
             }
         } else {
-            trees.insert(String::new(), engine.image_files(image, None).await.map_err(failed)?);
+            trees.insert(
+                String::new(),
+                engine.images.image_files(image, None).await.map_err(failed)?,
+            );
         }
         let mut list = Vec::new();
         for (directory, files) in &trees {
@@ -155,7 +158,8 @@ fn below(directory: &str, mut entries: Vec<Entry>) -> Vec<Entry> {
 
 /// Removes an image that was only built to be sent or built on, unless it has a name.
 pub(super) async fn forget(engine: &Arc<Engine>, image: &str) {
-    let named = engine.image(image, None).await.is_ok_and(|it| !it.summary.repo_tags.is_empty());
+    let named =
+        engine.images.inspect(image, None).await.is_ok_and(|it| !it.summary.repo_tags.is_empty());
     if !named && let Err(error) = engine.remove_image(image, false, true).await {
         tracing::debug!(image, error = %error.full_message(), "cannot remove an intermediate image");
     }

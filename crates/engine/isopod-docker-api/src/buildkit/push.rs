@@ -31,7 +31,7 @@ impl Solve<'_> {
         auth: Option<RegistryAuth>,
     ) -> Result<String, isopod_engine::Error> {
         let request = PushImage { reference: name.to_owned(), platform: None, auth };
-        let mut progress = self.api.engine.push_image(request).await?;
+        let mut progress = self.api.engine.images.push_image(request).await?;
         let mut digest = String::new();
         while let Some(step) = progress.recv().await {
             if let Some((_, pushed, _)) = step?.pushed {

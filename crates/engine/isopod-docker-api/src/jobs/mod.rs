@@ -139,7 +139,7 @@ async fn advance_all(api: &Arc<Api>) -> ApiResult<Option<Duration>> {
 async fn containers(api: &Api) -> ApiResult<Vec<ContainerDetails>> {
     let filters = [("label".to_owned(), vec![SCHEDULE_LABEL.to_owned()])].into();
     let options = ListContainers { all: true, filters, ..ListContainers::default() };
-    let mut all = api.engine.containers(options).await?;
+    let mut all = api.engine.inspector.containers(options).await?;
 
     all.retain(|container| {
         // The name becomes a path.

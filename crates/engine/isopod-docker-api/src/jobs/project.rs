@@ -278,7 +278,7 @@ impl Project {
 }
 
 async fn launch(api: Arc<Api>, project: String, service: String, id: String, lock: Arc<File>) {
-    let mut start = pin!(api.engine.start_container(&id));
+    let mut start = pin!(api.engine.tasks.start_container(&id));
     let in_time = tokio::time::timeout(LOCK_HOLD_MAX, &mut start).await;
     drop(lock);
     let started = match in_time {
@@ -301,7 +301,7 @@ async fn launch(api: Arc<Api>, project: String, service: String, id: String, loc
 }
 
 async fn watch(api: Arc<Api>, id: String) {
-    if let Ok(wait) = api.engine.wait_container(&id, WaitCondition::NotRunning).await {
+    if let Ok(wait) = api.engine.tasks.wait_container(&id, WaitCondition::NotRunning).await {
         // The pause keeps a wait that ends too early from spinning.
         tokio::join!(wait.result(), tokio::time::sleep(LOCK_POLL / 5));
     }

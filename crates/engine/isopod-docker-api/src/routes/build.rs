@@ -57,7 +57,7 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     };
     let api = call.api.clone();
     let Some((contexts, transfers)) = request::client_contexts(&call)? else {
-        let stream = api.engine.build_image(request, options, call.stream_body()).await?;
+        let stream = api.engine.builds.build_image(request, options, call.stream_body()).await?;
         return Reply::stream("application/json", |output| async move {
             send_progress(stream, formatter, &output).await
         });
@@ -66,7 +66,7 @@ pub(crate) async fn build(mut call: Call) -> ApiResult<Reply> {
     options.client_contexts = Some(contexts);
     let mut parts = transfer::Parts::new(call.stream_body());
     let (sender, bundle) = tokio::sync::mpsc::channel(1);
-    let begun = api.engine.build_image(request, options, bundle);
+    let begun = api.engine.builds.build_image(request, options, bundle);
     let (stream, ()) = tokio::join!(begun, parts.relay(sender));
     let stream = stream?;
     Reply::stream("application/json", |output| async move {
@@ -136,7 +136,7 @@ pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
         min_free_bytes: bytes("min-free-space")?.filter(|bytes| *bytes != 0),
     };
     let what = isopod_build::PruneCache {
-        keep_bytes: call.api.engine.cache_to_keep(bounds).await?,
+        keep_bytes: call.api.engine.builds.cache_to_keep(bounds).await?,
         unused_since: match one("until").or_else(|| one("unused-for")) {
             Some(text) => Some(domain::parse_time(&text)?),
             None => None,

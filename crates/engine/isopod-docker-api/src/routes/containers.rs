@@ -42,7 +42,8 @@ pub(crate) async fn list_changes(call: Call) -> ApiResult<Reply> {
     }
 
     let since = call.query.number("since")?.unwrap_or(0);
-    let domain::ListChanges { revision, changed, order } = call.api.engine.list_changes(since);
+    let domain::ListChanges { revision, changed, order } =
+        call.api.engine.inspector.list_changes(since);
     let now = Timestamp::now();
     let changed = changed.iter().map(|details| container::summary(details, now)).collect();
     Reply::ok(&Changes { revision, changed, order })
@@ -61,7 +62,7 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
         filters,
     };
     let now = Timestamp::now();
-    let containers = call.api.engine.containers(options).await?;
+    let containers = call.api.engine.inspector.containers(options).await?;
     let mut list: Vec<wire::ContainerSummary> =
         containers.iter().map(|details| container::summary(details, now)).collect();
     if call.version < ApiVersion::new(1, 46) {
@@ -105,7 +106,8 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.confine_container(&call.api.engine, &mut request).await?;
     }
-    let made = call.api.engine.create_container_with_memo(request, memo).await?;
+    let options = isopod_engine::CreateOptions { memo, ..Default::default() };
+    let made = call.api.engine.creator.create(request, options).await?;
     crate::proxy::notice(&call.api, &made.id).await;
     if is_scheduled {
         call.api.jobs.wake();
@@ -116,8 +118,9 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/{name}/json`.
 pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
-    let details = call.api.engine.container(&call.name, call.query.switch("size")).await?;
-    let memo = call.api.engine.container_memo(&details.id)?;
+    let details =
+        call.api.engine.inspector.container(&call.name, call.query.switch("size")).await?;
+    let memo = call.api.engine.inspector.container_memo(&details.id)?;
 
     let mut document = container::inspect(details, call.version);
     Sent::from_memo(&memo).restore(&mut document.host_config);
@@ -135,7 +138,7 @@ pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
     if call.query.text("checkpoint").is_some() {
         return Err(ApiError::not_implemented("checkpoints are not supported by isopod"));
     }
-    call.api.engine.start_container(&call.name).await?;
+    call.api.engine.tasks.start_container(&call.name).await?;
     Reply::no_content()
 }
 
@@ -149,32 +152,32 @@ fn stop_options(call: &Call) -> ApiResult<(Option<String>, Option<i64>)> {
 /// `POST /containers/{name}/stop`.
 pub(crate) async fn stop(call: Call) -> ApiResult<Reply> {
     let (signal, timeout) = stop_options(&call)?;
-    call.api.engine.stop_container(&call.name, signal.as_deref(), timeout).await?;
+    call.api.engine.tasks.stop_container(&call.name, signal.as_deref(), timeout).await?;
     Reply::no_content()
 }
 
 /// `POST /containers/{name}/restart`.
 pub(crate) async fn restart(call: Call) -> ApiResult<Reply> {
     let (signal, timeout) = stop_options(&call)?;
-    call.api.engine.restart_container(&call.name, signal.as_deref(), timeout).await?;
+    call.api.engine.tasks.restart_container(&call.name, signal.as_deref(), timeout).await?;
     Reply::no_content()
 }
 
 /// `POST /containers/{name}/kill`.
 pub(crate) async fn kill(call: Call) -> ApiResult<Reply> {
-    call.api.engine.kill_container(&call.name, call.query.text("signal").as_deref()).await?;
+    call.api.engine.tasks.kill_container(&call.name, call.query.text("signal").as_deref()).await?;
     Reply::no_content()
 }
 
 /// `POST /containers/{name}/pause`.
 pub(crate) async fn pause(call: Call) -> ApiResult<Reply> {
-    call.api.engine.pause_container(&call.name).await?;
+    call.api.engine.tasks.pause_container(&call.name).await?;
     Reply::no_content()
 }
 
 /// `POST /containers/{name}/unpause`.
 pub(crate) async fn unpause(call: Call) -> ApiResult<Reply> {
-    call.api.engine.unpause_container(&call.name).await?;
+    call.api.engine.tasks.unpause_container(&call.name).await?;
     Reply::no_content()
 }
 
@@ -184,7 +187,7 @@ pub(crate) async fn rename(call: Call) -> ApiResult<Reply> {
     if new_name.is_empty() {
         return Err(ApiError::bad_request("Neither old nor new names may be empty"));
     }
-    call.api.engine.rename_container(&call.name, new_name).await?;
+    call.api.engine.containers.rename_container(&call.name, new_name).await?;
     Reply::no_content()
 }
 
@@ -194,7 +197,7 @@ pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.check_update(&update)?;
     }
-    let warnings = call.api.engine.update_container(&call.name, update).await?;
+    let warnings = call.api.engine.containers.update_container(&call.name, update).await?;
     Reply::ok(&wire::UpdateResponse { warnings })
 }
 
@@ -215,14 +218,14 @@ pub(crate) fn terminal_size(query: &Query) -> ApiResult<(u16, u16)> {
 /// `POST /containers/{name}/resize`.
 pub(crate) async fn resize(call: Call) -> ApiResult<Reply> {
     let (height, width) = terminal_size(&call.query)?;
-    call.api.engine.resize_container(&call.name, height, width).await?;
+    call.api.engine.logs.resize_container(&call.name, height, width).await?;
     Reply::empty(StatusCode::OK)
 }
 
 /// `DELETE /containers/{name}`.
 pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
     if call.query.switch("link") {
-        call.api.engine.remove_link(&call.name).await?;
+        call.api.engine.containers.remove_link(&call.name).await?;
         return Reply::no_content();
     }
     let options = domain::RemoveContainer {
@@ -230,7 +233,7 @@ pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
         volumes: call.query.switch("v"),
     };
     let log = crate::log_archive::Pending::read(&call.api.engine, &call.name).await;
-    call.api.engine.remove_container(&call.name, options).await?;
+    call.api.engine.containers.remove_container(&call.name, options).await?;
     call.api.jobs.notice_removal();
     if let Some(log) = log {
         log.store().await;
@@ -241,13 +244,13 @@ pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
 /// `GET /containers/{name}/top`.
 pub(crate) async fn top(call: Call) -> ApiResult<Reply> {
     let ps_args = call.query.text("ps_args").unwrap_or_else(|| "-ef".into());
-    let top = call.api.engine.container_top(&call.name, &ps_args).await?;
+    let top = call.api.engine.inspector.container_top(&call.name, &ps_args).await?;
     Reply::ok(&wire::ContainerTopResponse { processes: top.processes, titles: top.titles })
 }
 
 /// `GET /containers/{name}/changes`.
 pub(crate) async fn changes(call: Call) -> ApiResult<Reply> {
-    let changes = call.api.engine.container_changes(&call.name).await?;
+    let changes = call.api.engine.files.container_changes(&call.name).await?;
     if changes.is_empty() {
         // A nil slice in Go's eyes.
         return Reply::ok(&());
@@ -259,7 +262,8 @@ pub(crate) async fn changes(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     // A scheduled container is in use between its runs, and keeps its network, volumes and image.
-    let pruned = call.api.engine.prune_containers(&filters, Some(SCHEDULE_LABEL)).await?;
+    let pruned =
+        call.api.engine.containers.prune_containers(&filters, Some(SCHEDULE_LABEL)).await?;
     Reply::ok(&wire::ContainersPruneReport {
         containers_deleted: pruned.removed,
         space_reclaimed: pruned.reclaimed_bytes,
@@ -285,7 +289,7 @@ pub(crate) async fn commit(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.confine_commit(&call.api.engine, &mut container, &mut commit).await?;
     }
-    let id = call.api.engine.commit_container(&container, commit).await?;
+    let id = call.api.engine.files.commit_container(&container, commit).await?;
     Reply::json(StatusCode::CREATED, &wire::IdResponse { id })
 }
 

@@ -35,21 +35,21 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.check_exec(&request)?;
     }
-    let id = call.api.engine.create_exec(&call.name, request).await?;
+    let id = call.api.engine.execs.create_exec(&call.name, request).await?;
     Reply::json(StatusCode::CREATED, &wire::IdResponse { id })
 }
 
 /// `POST /exec/{id}/start`.
 pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
     let request: wire::ExecStartRequest = call.json().await?;
-    let session = call.api.engine.exec(&call.name).await?;
+    let session = call.api.engine.execs.inspect(&call.name).await?;
     if request.console_size.is_some() && !request.tty && call.version >= ApiVersion::new(1, 42) {
         return Err(ApiError::bad_request("Tty must be set when ConsoleSize is specified"));
     }
     let options =
         isopod_engine::StartExec { detach: request.detach, console_size: request.console_size };
     let keys = DetachKeys::parse(&session.request.detach_keys)?;
-    let hijack = match call.api.engine.start_exec(&call.name, options).await {
+    let hijack = match call.api.engine.execs.start_exec(&call.name, options).await {
         Ok(None) => return Reply::empty(StatusCode::OK),
         Ok(Some(mut attached)) => {
             // How the bytes travel is what this request says, whatever the process has.
@@ -57,7 +57,7 @@ pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
             let engine = call.api.engine.clone();
             let id = call.name.clone();
             Hijack::attach(&call.headers, call.version, attached, keys)
-                .on_detach(move || engine.note_detach(&session.container_id, Some(&id)))
+                .on_detach(move || engine.logs.note_detach(&session.container_id, Some(&id)))
         }
         Err(error) if request.detach => return Err(error.into()),
         Err(error) => {
@@ -72,13 +72,13 @@ pub(crate) async fn start(mut call: Call) -> ApiResult<Reply> {
 /// `POST /exec/{id}/resize`.
 pub(crate) async fn resize(call: Call) -> ApiResult<Reply> {
     let (height, width) = terminal_size(&call.query)?;
-    call.api.engine.resize_exec(&call.name, height, width).await?;
+    call.api.engine.execs.resize_exec(&call.name, height, width).await?;
     Reply::empty(StatusCode::OK)
 }
 
 /// `GET /exec/{id}/json`.
 pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
-    let session = call.api.engine.exec(&call.name).await?;
+    let session = call.api.engine.execs.inspect(&call.name).await?;
     let request = session.request;
     let mut words = request.cmd.into_iter();
     Reply::ok(&wire::ExecInspect {

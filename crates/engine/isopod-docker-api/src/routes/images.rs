@@ -25,8 +25,8 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
         shared_size: call.query.switch("shared-size"),
         filters,
     };
-    let images = call.api.engine.images(options).await?;
-    let mut parents = call.api.engine.image_parents().await?;
+    let images = call.api.engine.images.list(options).await?;
+    let mut parents = call.api.engine.images.image_parents().await?;
     let mut list = Vec::with_capacity(images.len());
     for entry in images {
         let parent_id = parents.remove(&entry.id).unwrap_or_default();
@@ -43,8 +43,8 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
             "conflicting options: manifests and platform options cannot both be set",
         ));
     }
-    let details = call.api.engine.image(&call.name, platform.as_deref()).await?;
-    let parent = call.api.engine.image_parents().await?.remove(&details.summary.id);
+    let details = call.api.engine.images.inspect(&call.name, platform.as_deref()).await?;
+    let parent = call.api.engine.images.image_parents().await?.remove(&details.summary.id);
     let inspected = image::inspect(details, call.version);
     let inspected = wire::ImageInspect { parent: parent.unwrap_or_default(), ..inspected };
     let mut document = serde_json::to_value(inspected)
@@ -67,7 +67,7 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
 /// `GET /images/{name}/history`.
 pub(crate) async fn history(call: Call) -> ApiResult<Reply> {
     let platform = platform_parameter(&call)?;
-    let history = call.api.engine.image_history(&call.name, platform.as_deref()).await?;
+    let history = call.api.engine.images.image_history(&call.name, platform.as_deref()).await?;
     let list: Vec<wire::ImageHistoryItem> = history.into_iter().map(image::history).collect();
     Reply::ok(&list)
 }
@@ -91,7 +91,7 @@ pub(crate) async fn create(call: Call) -> ApiResult<Reply> {
             if let Some(scope) = call.scope() {
                 scope.check_pull()?;
             }
-            let steps = call.api.engine.pull_image(request).await?;
+            let steps = call.api.engine.images.pull_image(request).await?;
             progress(steps).await
         }
         (None, Some(source)) => {
@@ -113,10 +113,10 @@ pub(crate) async fn create(call: Call) -> ApiResult<Reply> {
                     if let Some(scope) = call.scope() {
                         scope.check_pull()?;
                     }
-                    api.engine.fetch_archive(url).await?
+                    api.engine.builds.fetch_archive(url).await?
                 }
             };
-            let steps = api.engine.import_image(request, archive).await?;
+            let steps = api.engine.images.import_image(request, archive).await?;
             progress(steps).await
         }
         (None, None) => Err(ApiError::bad_request(
@@ -141,7 +141,7 @@ pub(crate) async fn push(call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.own_image(&call.api.engine, &request.reference).await?;
     }
-    let steps = call.api.engine.push_image(request).await?;
+    let steps = call.api.engine.images.push_image(request).await?;
     progress(steps).await
 }
 
@@ -198,7 +198,7 @@ pub(crate) async fn load(call: Call) -> ApiResult<Reply> {
     let is_limited = call.scope().is_some();
     let is_quiet = call.query.switch("quiet");
     let is_live = call.query.switch("live") && !is_quiet;
-    let mut steps = api.engine.load_images(call.stream_body(), platform, is_limited).await?;
+    let mut steps = api.engine.images.load_images(call.stream_body(), platform, is_limited).await?;
     if is_live {
         return Reply::stream("application/json", |output| report(None, steps, output));
     }
@@ -248,7 +248,7 @@ pub(crate) async fn save(call: Call) -> ApiResult<Reply> {
     let platform = platform_parameter(&call)?;
     // isopod's own parameter, for a receiver that has the lowest layers.
     let omitted_layers = call.query.number("omitLayers")?.unwrap_or(0);
-    let archive = call.api.engine.save_images(names, platform, omitted_layers).await?;
+    let archive = call.api.engine.images.save_images(names, platform, omitted_layers).await?;
     Reply::stream("application/x-tar", |output| relay(archive, output))
 }
 
@@ -262,10 +262,10 @@ pub(crate) async fn tag(call: Call) -> ApiResult<Reply> {
         scope.free_image_name(&call.api.engine, &new_name).await?;
     }
     let engine = &call.api.engine;
-    engine.tag_image(&call.name, &new_name).await?;
+    engine.images.tag_image(&call.name, &new_name).await?;
     if call.scope().is_none() {
-        let id = engine.image(&call.name, None).await?.summary.id;
-        engine.trust_image_name(&new_name, &id).await?;
+        let id = engine.images.inspect(&call.name, None).await?.summary.id;
+        engine.images.trust_image_name(&new_name, &id).await?;
     }
     Reply::empty(StatusCode::CREATED)
 }
@@ -296,7 +296,7 @@ pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
 /// `GET /images/search`.
 pub(crate) async fn search(call: Call) -> ApiResult<Reply> {
     let term = call.query.text("term").unwrap_or_default();
-    call.api.engine.search_images(&term).await?;
+    call.api.engine.images.search_images(&term).await?;
     Reply::ok(&Vec::<wire::SearchResult>::new())
 }
 

@@ -11,7 +11,7 @@ use isopod_docker_types as wire;
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let filters =
         call.query.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;
-    let networks = call.api.engine.networks(&filters)?;
+    let networks = call.api.engine.networks.list(&filters)?;
     let full = call.version < ApiVersion::new(1, 28);
     let networks: Vec<_> = networks.into_iter().map(|one| network::network(one, full)).collect();
     Reply::ok(&networks)
@@ -23,7 +23,7 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
         return Err(ApiError::not_found(format!("network {} not found", call.name)));
     }
 
-    let details = call.api.engine.network(&call.name)?;
+    let details = call.api.engine.networks.inspect(&call.name)?;
     if call.version >= ApiVersion::new(1, 52) {
         return Reply::ok(&v1_52::NetworkInspect::new(details));
     }
@@ -38,7 +38,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.confine_network(&mut request)?;
     }
-    let made = call.api.engine.create_network(request).await?;
+    let made = call.api.engine.networks.create_network(request).await?;
     let response = wire::NetworkCreateResponse { id: made.id, warning: String::new() };
     Reply::json(StatusCode::CREATED, &response)
 }
@@ -57,7 +57,7 @@ pub(crate) async fn connect(mut call: Call) -> ApiResult<Reply> {
         request.container = scope.container(&call.api.engine, &request.container)?;
         scope.check_endpoint(&call.api.engine, &settings)?;
     }
-    call.api.engine.connect_network(&call.name, &request.container, settings).await?;
+    call.api.engine.networks.connect_network(&call.name, &request.container, settings).await?;
     Reply::empty(StatusCode::OK)
 }
 
@@ -67,7 +67,11 @@ pub(crate) async fn disconnect(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         request.container = scope.container(&call.api.engine, &request.container)?;
     }
-    call.api.engine.disconnect_network(&call.name, &request.container, request.force).await?;
+    call.api
+        .engine
+        .networks
+        .disconnect_network(&call.name, &request.container, request.force)
+        .await?;
     Reply::empty(StatusCode::OK)
 }
 

@@ -13,13 +13,13 @@ use std::path::PathBuf;
 /// `GET /isopod/sockets`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let engine = &call.api.engine;
-    let list: Vec<_> = engine.sockets().into_iter().map(|one| document(engine, one)).collect();
+    let list: Vec<_> = engine.sockets.list().into_iter().map(|one| document(engine, one)).collect();
     Reply::ok(&list)
 }
 
 /// `GET /isopod/sockets/{name}`.
 pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
-    Reply::ok(&document(&call.api.engine, call.api.engine.socket(&call.name)?))
+    Reply::ok(&document(&call.api.engine, call.api.engine.sockets.get(&call.name)?))
 }
 
 /// `POST /isopod/sockets/create`.
@@ -31,7 +31,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     }
     let engine = &call.api.engine;
     let _turn = call.api.gates.turn.lock().await;
-    let socket = engine.plan_socket(domain::CreateSocket {
+    let socket = engine.sockets.plan_socket(domain::CreateSocket {
         name: request.name,
         path: Some(PathBuf::from(request.path)).filter(|path| !path.as_os_str().is_empty()),
         owner: id("user", "/etc/passwd", &request.user)?,
@@ -40,7 +40,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     })?;
     gate::open(&call.api, socket.clone())
         .map_err(|error| ApiError::conflict(isopod_base::chain(&error).to_string()))?;
-    if let Err(error) = engine.keep_socket(socket.clone()).await {
+    if let Err(error) = engine.sockets.keep_socket(socket.clone()).await {
         gate::close(&call.api, &socket.name).await;
         return Err(error.into());
     }
@@ -50,7 +50,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
 /// `DELETE /isopod/sockets/{name}`: its connections end at once. The audit log stays.
 pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
     let _turn = call.api.gates.turn.lock().await;
-    call.api.engine.remove_socket(&call.name).await?;
+    call.api.engine.sockets.remove_socket(&call.name).await?;
     gate::close(&call.api, &call.name).await;
     Reply::no_content()
 }

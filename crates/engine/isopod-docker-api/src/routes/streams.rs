@@ -39,7 +39,7 @@ pub(crate) async fn wait(call: Call) -> ApiResult<Reply> {
             return Err(ApiError::bad_request(format!("invalid condition: \"{other}\"")));
         }
     };
-    let waiting = call.api.engine.wait_container(&call.name, condition).await?;
+    let waiting = call.api.engine.tasks.wait_container(&call.name, condition).await?;
     Reply::stream("application/json", |output| async move {
         let result = waiting.result().await;
         let answer = wire::ContainerWaitResponse {
@@ -65,14 +65,14 @@ fn attach_options(call: &Call) -> ApiResult<(domain::AttachContainer, DetachKeys
 /// `POST /containers/{name}/attach`.
 pub(crate) async fn attach(call: Call) -> ApiResult<Reply> {
     let (options, keys) = attach_options(&call)?;
-    let attached = call.api.engine.attach_container(&call.name, options).await?;
+    let attached = call.api.engine.logs.attach_container(&call.name, options).await?;
     let hijack = Hijack::attach(&call.headers, call.version, attached, keys);
-    Ok(Reply::Hijack(hijack.on_detach(move || call.api.engine.note_detach(&call.name, None))))
+    Ok(Reply::Hijack(hijack.on_detach(move || call.api.engine.logs.note_detach(&call.name, None))))
 }
 
 /// `GET /containers/{name}/attach/ws`.
 pub(crate) async fn attach_websocket(call: Call) -> ApiResult<Reply> {
-    call.api.engine.container(&call.name, false).await?;
+    call.api.engine.inspector.container(&call.name, false).await?;
     let head = isopod_http::websocket::response_head(&call.headers)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     let (mut options, keys) = attach_options(&call)?;
@@ -80,9 +80,9 @@ pub(crate) async fn attach_websocket(call: Call) -> ApiResult<Reply> {
     if call.version < ApiVersion::new(1, 42) {
         (options.stdin, options.stdout, options.stderr) = (true, true, true);
     }
-    let attached = call.api.engine.attach_container(&call.name, options).await?;
+    let attached = call.api.engine.logs.attach_container(&call.name, options).await?;
     let hijack = Hijack::websocket(head, attached, keys);
-    Ok(Reply::Hijack(hijack.on_detach(move || call.api.engine.note_detach(&call.name, None))))
+    Ok(Reply::Hijack(hijack.on_detach(move || call.api.engine.logs.note_detach(&call.name, None))))
 }
 
 /// `GET /containers/{name}/logs`.
@@ -105,7 +105,7 @@ pub(crate) async fn logs(call: Call) -> ApiResult<Reply> {
     }
     let timestamps = query.switch("timestamps");
     let details = query.switch("details");
-    let log = call.api.engine.container_logs(&call.name, options).await?;
+    let log = call.api.engine.logs.container_logs(&call.name, options).await?;
     let framed = !log.tty;
     Reply::stream(output_type(framed, call.version), move |output| async move {
         let mut lines = log.lines;
@@ -172,7 +172,7 @@ pub(crate) async fn stats(call: Call) -> ApiResult<Reply> {
         return Err(ApiError::bad_request("cannot have stream=true and one-shot=true"));
     }
     let has_os_type = call.version >= ApiVersion::new(1, 52);
-    let mut taken = call.api.engine.container_stats(&call.name, stream, one_shot).await?;
+    let mut taken = call.api.engine.inspector.container_stats(&call.name, stream, one_shot).await?;
     Reply::stream("application/json", move |output| async move {
         while let Some(sample) = taken.recv().await {
             match sample {
@@ -192,7 +192,7 @@ pub(crate) async fn stats(call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/{name}/export`.
 pub(crate) async fn export(call: Call) -> ApiResult<Reply> {
-    let archive = call.api.engine.export_container(&call.name).await?;
+    let archive = call.api.engine.files.export_container(&call.name).await?;
     Reply::stream("application/octet-stream", |output| relay(archive, output))
 }
 
@@ -228,7 +228,7 @@ fn stat_header(stat: &domain::PathStat) -> HeaderValue {
 
 /// `HEAD /containers/{name}/archive`.
 pub(crate) async fn stat_path(call: Call) -> ApiResult<Reply> {
-    let stat = call.api.engine.stat_path(&call.name, &archive_path(&call)?).await?;
+    let stat = call.api.engine.files.stat_path(&call.name, &archive_path(&call)?).await?;
     let mut response = Response::new(crate::body::Body::empty());
     response.headers_mut().insert("x-docker-container-path-stat", stat_header(&stat));
     Ok(Reply::Http(response))
@@ -236,7 +236,8 @@ pub(crate) async fn stat_path(call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/{name}/archive`.
 pub(crate) async fn get_archive(call: Call) -> ApiResult<Reply> {
-    let (stat, archive) = call.api.engine.get_archive(&call.name, &archive_path(&call)?).await?;
+    let (stat, archive) =
+        call.api.engine.files.get_archive(&call.name, &archive_path(&call)?).await?;
     let body = crate::body::Body::produced(|output| relay(archive, output));
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -255,7 +256,7 @@ pub(crate) async fn put_archive(call: Call) -> ApiResult<Reply> {
     };
     let api = call.api.clone();
     let name = call.name.clone();
-    api.engine.put_archive(&name, &path, options, call.stream_body()).await?;
+    api.engine.files.put_archive(&name, &path, options, call.stream_body()).await?;
     Reply::empty(StatusCode::OK)
 }
 

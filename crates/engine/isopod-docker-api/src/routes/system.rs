@@ -36,21 +36,21 @@ pub(crate) async fn ping(call: Call) -> ApiResult<Reply> {
 
 /// `GET /version`.
 pub(crate) async fn version(call: Call) -> ApiResult<Reply> {
-    Reply::ok(&system::version(call.api.engine.version()))
+    Reply::ok(&system::version(call.api.engine.system.version()))
 }
 
 /// `GET /info`.
 pub(crate) async fn info(call: Call) -> ApiResult<Reply> {
     let engine = &call.api.engine;
-    let mut info = system::info(engine.info().await?, engine.version(), call.version);
+    let mut info = system::info(engine.system.info().await?, engine.system.version(), call.version);
     info.cdi_spec_dirs =
-        engine.cdi_directories().iter().map(|it| it.display().to_string()).collect();
+        engine.specs.cdi_directories().iter().map(|it| it.display().to_string()).collect();
     // Tasks are to this engine what goroutines are to dockerd.
     info.n_goroutines = signed(tokio::runtime::Handle::current().metrics().num_alive_tasks());
 
     let mut discovered_devices = Vec::new();
     if call.version >= ApiVersion::new(1, 50) {
-        let names = engine.cdi_devices().await?.into_iter();
+        let names = engine.specs.cdi_devices().await?.into_iter();
         discovered_devices.extend(names.map(|id| DiscoveredDevice { source: "cdi", id }));
     }
 
@@ -116,7 +116,7 @@ pub(crate) async fn events(call: Call) -> ApiResult<Reply> {
             until.seconds()
         )));
     }
-    let mut events = call.api.engine.events(request).await?;
+    let mut events = call.api.engine.events.subscribe(request).await?;
     let knows_image_create = call.version >= ApiVersion::new(1, 46);
     let media_type = event_media_type(&call.headers, call.version);
     Reply::stream(media_type, |output| async move {
@@ -168,12 +168,14 @@ pub(crate) async fn disk_usage(call: Call) -> ApiResult<Reply> {
         volumes: asked("volume"),
         build_cache: asked("build-cache"),
     };
-    let usage = call.api.engine.disk_usage().await?;
+    let usage = call.api.engine.system.disk_usage().await?;
     let cached = counted.build_cache;
-    let budgets = if types.is_empty() { call.api.engine.budget_usage().await? } else { Vec::new() };
+    let budgets =
+        if types.is_empty() { call.api.engine.budgets.budget_usage().await? } else { Vec::new() };
     let mut document = system::disk_usage(usage, budgets, counted, call.version);
     if cached {
-        document.build_cache = Some(super::build::records(call.api.engine.build_cache().await?));
+        document.build_cache =
+            Some(super::build::records(call.api.engine.builds.build_cache().await?));
     }
     if call.version >= ApiVersion::new(1, 52) {
         return Reply::ok(&v1_52::DiskUsage::new(document, call.query.switch("verbose")));
@@ -186,7 +188,7 @@ pub(crate) async fn auth(mut call: Call) -> ApiResult<Reply> {
     let config: wire::AuthConfig = call.json().await?;
     let auth =
         registry::auth(config)?.ok_or_else(|| ApiError::bad_request("the user name is missing"))?;
-    let identity_token = call.api.engine.check_login(auth).await?;
+    let identity_token = call.api.engine.images.check_login(auth).await?;
     Reply::ok(&wire::AuthResponse { identity_token, status: "Login Succeeded".into() })
 }
 
@@ -194,7 +196,7 @@ pub(crate) async fn auth(mut call: Call) -> ApiResult<Reply> {
 pub(crate) async fn distribution(call: Call) -> ApiResult<Reply> {
     let auth = call.registry_auth()?;
     let ((media_type, digest, size), platforms) =
-        call.api.engine.inspect_distribution(&call.name, auth).await?;
+        call.api.engine.images.inspect_distribution(&call.name, auth).await?;
     Reply::ok(&wire::DistributionInspect {
         descriptor: wire::Descriptor {
             media_type,

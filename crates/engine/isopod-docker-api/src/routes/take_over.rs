@@ -33,7 +33,7 @@ pub(crate) async fn take_over(mut call: Call) -> ApiResult<Reply> {
         aliases,
         drain_timeout: Duration::from_secs(drain_seconds.into()),
     };
-    call.api.engine.take_over(&call.name, request).await?;
+    call.api.engine.networks.take_over(&call.name, request).await?;
     Reply::no_content()
 }
 
@@ -46,6 +46,10 @@ struct DrainRequest {
 /// `POST /containers/{name}/drain`.
 pub(crate) async fn drain(mut call: Call) -> ApiResult<Reply> {
     let DrainRequest { drain_seconds } = call.json().await?;
-    call.api.engine.drain_container(&call.name, Duration::from_secs(drain_seconds.into())).await?;
+    call.api
+        .engine
+        .networks
+        .drain_container(&call.name, Duration::from_secs(drain_seconds.into()))
+        .await?;
     Reply::no_content()
 }

@@ -10,7 +10,7 @@ use isopod_docker_types as wire;
 /// `GET /volumes`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let filters = call.query.filters(&["dangling", "driver", "label", "name"])?;
-    let (volumes, warnings) = call.api.engine.volumes(&filters).await?;
+    let (volumes, warnings) = call.api.engine.volumes.list(&filters).await?;
     Reply::ok(&wire::VolumeListResponse {
         volumes: volumes.into_iter().map(volume::volume).collect(),
         warnings,
@@ -19,7 +19,7 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
 
 /// `GET /volumes/{name}`.
 pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
-    Reply::ok(&volume::volume(call.api.engine.volume(&call.name).await?))
+    Reply::ok(&volume::volume(call.api.engine.volumes.inspect(&call.name).await?))
 }
 
 /// `POST /volumes/create`.
@@ -38,7 +38,7 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     if let Some(scope) = call.scope() {
         scope.confine_volume(&call.api.engine, &mut request)?;
     }
-    let made = call.api.engine.create_volume(request).await?;
+    let made = call.api.engine.volumes.create_volume(request).await?;
     Reply::json(StatusCode::CREATED, &volume::volume(made))
 }
 

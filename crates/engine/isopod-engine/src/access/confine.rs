@@ -40,7 +40,7 @@ impl Scope {
         self.check_proxy_labels(&request.config.labels)?;
         self.usable_image(engine, &request.config.image).await?;
         // The container inherits these labels. A missing image is reported when it is created.
-        if let Ok(image) = engine.image(&request.config.image, None).await {
+        if let Ok(image) = engine.images.inspect(&request.config.image, None).await {
             self.check_proxy_reach(image.config.labels.keys())?;
         }
         // "Not found" would mean the image to clients, which then pull it.
@@ -199,7 +199,7 @@ impl Scope {
         let name = request.name.clone();
         if engine.volumes.get(&name).is_none() {
             self.confine_volume(engine, &mut request)?;
-            engine.create_volume(request).await?;
+            engine.volumes.create_volume(request).await?;
         }
         // Somebody else may have made it meanwhile.
         self.volume(engine, &name)

@@ -11,5 +11,5 @@ mod sockets;
 
 pub use permission::Permission;
 pub use scope::Scope;
-pub(crate) use sockets::SocketService;
+pub use sockets::SocketService;
 pub use sockets::{CreateSocket, Socket};

@@ -116,7 +116,7 @@ impl Scope {
 
     /// Refuses an exec session of a container that does not exist for it.
     pub async fn exec(&self, engine: &Engine, id: &str) -> Result<()> {
-        let session = engine.exec(id).await?;
+        let session = engine.execs.inspect(id).await?;
         match self.container(engine, &session.container_id) {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::not_found(format_args!("No such exec instance: {id}"))),
@@ -142,7 +142,7 @@ impl Scope {
 
     /// Refuses an image that it cannot change.
     pub async fn own_image(&self, engine: &Engine, name: &str) -> Result<()> {
-        self.check_image(&engine.image(name, None).await?, name)
+        self.check_image(&engine.images.inspect(name, None).await?, name)
     }
 
     /// Refuses an image that it cannot use.
@@ -174,7 +174,7 @@ impl Scope {
     }
 
     async fn check_image_name(&self, engine: &Engine, name: &str) -> Result<()> {
-        match engine.image(name, None).await {
+        match engine.images.inspect(name, None).await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
             Ok(image) if self.covers(&image.config.labels) => Ok(()),

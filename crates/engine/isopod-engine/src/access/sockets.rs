@@ -53,7 +53,7 @@ pub struct CreateSocket {
 
 /// Stores the limited sockets of an engine.
 #[derive(Debug)]
-pub(crate) struct SocketService {
+pub struct SocketService {
     config: Arc<Config>,
     journal: Arc<Journal>,
 
@@ -82,18 +82,19 @@ impl SocketService {
     }
 
     /// All limited sockets, by name.
-    pub(crate) fn sockets(&self) -> Vec<Socket> {
+    #[must_use]
+    pub fn list(&self) -> Vec<Socket> {
         self.lock().values().cloned().collect()
     }
 
     /// A limited socket.
-    pub(crate) fn socket(&self, name: &str) -> Result<Socket> {
+    pub fn get(&self, name: &str) -> Result<Socket> {
         self.lock().get(name).cloned().ok_or_else(|| missing(name))
     }
 
     /// Checks a request and completes it. Nothing is kept yet: the front end listens first, so
     /// that a path which cannot be had leaves no record.
-    pub(crate) fn plan_socket(&self, request: CreateSocket) -> Result<Socket> {
+    pub fn plan_socket(&self, request: CreateSocket) -> Result<Socket> {
         let CreateSocket { name, path, owner, group, scope } = request;
         check_name(&name)?;
         check_labels(&scope.labels)?;
@@ -132,7 +133,7 @@ impl SocketService {
     }
 
     /// Keeps a planned socket.
-    pub(crate) async fn keep_socket(&self, socket: Socket) -> Result<()> {
+    pub async fn keep_socket(&self, socket: Socket) -> Result<()> {
         let bytes = serde_json::to_vec(&socket).expect("records have string keys");
         journal::commit(&self.journal, Batch::new().put(format!("{PREFIX}{}", socket.name), bytes))
             .await?;
@@ -141,8 +142,8 @@ impl SocketService {
     }
 
     /// Forgets a socket.
-    pub(crate) async fn remove_socket(&self, name: &str) -> Result<()> {
-        self.socket(name)?;
+    pub async fn remove_socket(&self, name: &str) -> Result<()> {
+        self.get(name)?;
         journal::commit(&self.journal, Batch::new().delete(format!("{PREFIX}{name}"))).await?;
         self.lock().remove(name);
         Ok(())

@@ -52,7 +52,7 @@ fn affordable_bytes(cached_bytes: u64, free_bytes: u64, disk_bytes: u64) -> u64 
 
 impl BuildService {
     /// Returns the bytes of build cache that a prune leaves.
-    pub(crate) async fn cache_to_keep(&self, bounds: CacheBounds) -> Result<u64> {
+    pub async fn cache_to_keep(&self, bounds: CacheBounds) -> Result<u64> {
         let cached = self.build_cache().await?.iter().map(|usage| usage.size).sum();
         Ok(bounds.to_keep(cached, DiskSpace::of(&self.config.data_root)?.free_bytes))
     }
@@ -78,7 +78,7 @@ impl BuildService {
     }
 
     /// Lists the build cache.
-    pub(crate) async fn build_cache(&self) -> Result<Vec<CacheUsage>> {
+    pub async fn build_cache(&self) -> Result<Vec<CacheUsage>> {
         let cache = Arc::clone(&self.storage.cache);
         let mirrors = self.storage.mirrors.list();
         blocking(move || Ok([cache.list(), mirrors].concat())).await

@@ -100,8 +100,8 @@ impl BuildService {
         self.fetch_archive(url).await
     }
 
-    /// A file of the web as a stream; by `http` unless its address says otherwise.
-    pub(crate) async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
+    /// Downloads a file as a stream. A URL without a scheme means `http`.
+    pub async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
         let address = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let mut download = self.download(&address).await?;
         let (sender, stream) = tokio::sync::mpsc::channel(8);

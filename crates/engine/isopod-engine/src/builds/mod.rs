@@ -155,7 +155,7 @@ impl Drop for BuildStream {
 
 /// Builds images, and owns the build cache.
 #[derive(Debug)]
-pub(crate) struct BuildService {
+pub struct BuildService {
     config: Arc<Config>,
     launcher: Arc<Launcher>,
     events: Arc<EventService>,
@@ -196,13 +196,14 @@ impl BuildService {
 
     /// A directory for what builds need while they run. What a crash leaves there is gone after the
     /// next start.
-    pub(crate) fn build_scratch(&self) -> &Path {
+    #[must_use]
+    pub fn build_scratch(&self) -> &Path {
         &self.storage.scratch
     }
 
-    /// Builds an image. Mistakes in the request and in the Dockerfile are the error; what goes
-    /// wrong later is in the stream.
-    pub(crate) async fn build_image(
+    /// Builds an image. A mistake in the request or the Dockerfile is returned as the error. Later
+    /// failures are reported in the stream.
+    pub async fn build_image(
         self: &Arc<Self>,
         mut request: BuildImage,
         mut options: BuildOptions,

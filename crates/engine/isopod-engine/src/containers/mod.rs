@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// Renames, updates, removes and prunes containers.
 #[derive(Debug)]
-pub(crate) struct ContainerService {
+pub struct ContainerService {
     host: Arc<Host>,
     events: Arc<EventService>,
     containers: Arc<ContainerStore>,

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ContainerService {
-    /// Removes the containers that do not run, by the filters `label label! until`. Those with
+    /// Removes containers that do not run, by the filters `label label! until`. Those with
     /// `spared_label` stay, whatever the filters are.
-    pub(crate) async fn prune_containers(
+    pub async fn prune_containers(
         self: &Arc<Self>,
         filters: &Filters,
         spared_label: Option<&str>,

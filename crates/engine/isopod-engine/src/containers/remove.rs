@@ -10,7 +10,7 @@ use std::time::Duration;
 
 impl ContainerService {
     /// Removes a container.
-    pub(crate) async fn remove_container(
+    pub async fn remove_container(
         self: &Arc<Self>,
         name: &str,
         options: RemoveContainer,

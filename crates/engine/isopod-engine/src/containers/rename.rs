@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 impl ContainerService {
     /// Gives a container another name.
-    pub(crate) async fn rename_container(&self, name: &str, new_name: &str) -> Result<()> {
+    pub async fn rename_container(&self, name: &str, new_name: &str) -> Result<()> {
         let container = self.containers.find(name)?;
         traced(container.span(), "rename the container", async {
             let new_name = new_name.strip_prefix('/').unwrap_or(new_name);
@@ -45,7 +45,7 @@ impl ContainerService {
     }
 
     /// Takes a link away, `CONTAINER/ALIAS`; both containers stay.
-    pub(crate) async fn remove_link(self: &Arc<Self>, link: &str) -> Result<()> {
+    pub async fn remove_link(self: &Arc<Self>, link: &str) -> Result<()> {
         let Some((name, alias)) = link.trim_start_matches('/').split_once('/') else {
             return Err(Error::conflict(
                 "Conflict, cannot remove the default link name of the container",

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 impl ContainerService {
     /// Changes the settings that the request names. Returns warnings for the user.
-    pub(crate) async fn update_container(
+    pub async fn update_container(
         self: &Arc<Self>,
         name: &str,
         mut update: UpdateContainer,
@@ -81,11 +81,7 @@ impl ContainerService {
     }
 
     /// Replaces the limits of a pod's container.
-    pub(crate) async fn resize_pod_container(
-        &self,
-        id: &str,
-        resources: LinuxResources,
-    ) -> Result<()> {
+    pub async fn resize_pod_container(&self, id: &str, resources: LinuxResources) -> Result<()> {
         let container = self.containers.find(id)?;
         traced(container.span(), "resize the container", async {
             let _operation = container.operation.lock().await;

@@ -30,9 +30,20 @@ use std::sync::Arc;
 use tracing::Instrument;
 use validate::root_size;
 
+/// The parts of a new container that Docker's request lacks.
+#[derive(Debug, Default)]
+pub struct CreateOptions {
+    /// Its place in a pod's sandbox.
+    pub pod: Option<crate::PodMember>,
+    /// Its settings as the container of a swarm task.
+    pub task: Option<crate::TaskContainer>,
+    /// A text for [`InspectService::container_memo`](crate::InspectService::container_memo).
+    pub memo: String,
+}
+
 /// Creates containers: their records, snapshots and volumes.
 #[derive(Debug)]
-pub(crate) struct ContainerCreator {
+pub struct ContainerCreator {
     config: Arc<Config>,
     host: Arc<Host>,
     journal: Arc<Journal>,
@@ -70,14 +81,14 @@ impl ContainerCreator {
         })
     }
 
-    /// Creates a container, in a pod or outside of any.
-    pub(crate) async fn create(
+    /// Creates a container, in a pod or outside of any. Nothing of it runs yet.
+    pub async fn create(
         self: &Arc<Self>,
         mut request: CreateContainer,
-        pod: Option<Arc<crate::PodMember>>,
-        task: Option<crate::TaskContainer>,
-        memo: String,
+        options: CreateOptions,
     ) -> Result<CreatedContainer> {
+        let CreateOptions { pod, task, memo } = options;
+        let pod = pod.map(Arc::new);
         let mut warnings = self.check(&mut request)?;
 
         // The image supplies the defaults.

@@ -1,13 +1,8 @@
-//! The engine's front. It assembles the services, and each public method delegates to one of them.
+//! The engine's front. It assembles the services, and offers those that clients call as its fields.
 //!
 //! No service knows this type. `DESIGN.md` lists the services and what each depends on.
 
-mod containers;
-mod images;
-mod networks;
-mod system;
-mod tasks;
-mod volumes;
+mod operations;
 
 use crate::access::SocketService;
 use crate::background::blocking;
@@ -44,35 +39,36 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A running engine. Its methods may be called at the same time from any number of tasks.
+/// A running engine. Its services may be called at the same time from any number of tasks.
 #[derive(Debug)]
+#[expect(missing_docs, reason = "each service's type describes it")]
 pub struct Engine {
     config: Arc<Config>,
     journal: Arc<Journal>,
     launcher: Arc<Launcher>,
     reserve: Arc<Reserve>,
-    events: Arc<EventService>,
-    settings: Arc<LiveSettings>,
 
-    // The checks of a limited socket, in `access`, look objects up in these.
+    // The checks of a limited socket, in `access`, look containers up in this.
     pub(crate) container_store: Arc<ContainerStore>,
-    pub(crate) images: Arc<ImageService>,
-    pub(crate) volumes: Arc<VolumeService>,
-    pub(crate) networks: Arc<NetworkService>,
 
-    specs: Arc<SpecService>,
-    execs: Arc<ExecService>,
-    health: Arc<HealthService>,
-    logs: Arc<LogService>,
-    tasks: Arc<TaskService>,
-    creator: Arc<ContainerCreator>,
-    containers: Arc<ContainerService>,
-    files: Arc<FileService>,
-    inspector: Arc<InspectService>,
-    builds: Arc<BuildService>,
-    budgets: Arc<BudgetService>,
-    system: Arc<SystemService>,
-    sockets: SocketService,
+    pub events: Arc<EventService>,
+    pub settings: Arc<LiveSettings>,
+    pub images: Arc<ImageService>,
+    pub volumes: Arc<VolumeService>,
+    pub networks: Arc<NetworkService>,
+    pub specs: Arc<SpecService>,
+    pub execs: Arc<ExecService>,
+    pub health: Arc<HealthService>,
+    pub logs: Arc<LogService>,
+    pub tasks: Arc<TaskService>,
+    pub creator: Arc<ContainerCreator>,
+    pub containers: Arc<ContainerService>,
+    pub files: Arc<FileService>,
+    pub inspector: Arc<InspectService>,
+    pub builds: Arc<BuildService>,
+    pub budgets: Arc<BudgetService>,
+    pub system: Arc<SystemService>,
+    pub sockets: SocketService,
 }
 
 /// The settings of an engine that are not part of [`Config`].
@@ -91,12 +87,7 @@ pub struct OpenOptions {
 impl Engine {
     /// Opens the data directory, making it when absent, takes up containers that run, and
     /// finishes or undoes what a crash cut in half.
-    pub async fn open(config: Config) -> Result<Arc<Self>> {
-        Self::open_with(config, OpenOptions::default()).await
-    }
-
-    /// Like [`Self::open`], with further settings.
-    pub async fn open_with(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
+    pub async fn open(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
         let as_dockerd = options.as_dockerd;
         let engine = blocking(move || Self::assemble(config, options)).await?;
         engine.tasks.recover().await?;

@@ -27,7 +27,7 @@ struct ContainerPath {
 
 impl FileService {
     /// Returns the status of a path in a container, without following a final link.
-    pub(crate) async fn stat_path(self: &Arc<Self>, name: &str, path: &str) -> Result<PathStat> {
+    pub async fn stat_path(self: &Arc<Self>, name: &str, path: &str) -> Result<PathStat> {
         let container = self.containers.find(name)?;
         let place = self.place(&container, path).await?;
         let path = path.to_owned();
@@ -36,7 +36,7 @@ impl FileService {
     }
 
     /// Returns a file or tree of a container as a tar archive.
-    pub(crate) async fn get_archive(
+    pub async fn get_archive(
         self: &Arc<Self>,
         name: &str,
         path: &str,
@@ -88,7 +88,7 @@ impl FileService {
     }
 
     /// Unpacks a tar archive (compressed or not) into a directory of a container.
-    pub(crate) async fn put_archive(
+    pub async fn put_archive(
         self: &Arc<Self>,
         name: &str,
         path: &str,
@@ -145,7 +145,7 @@ impl FileService {
     }
 
     /// Returns the root file system of a container, without its mounts, as a tar archive.
-    pub(crate) async fn export_container(self: &Arc<Self>, name: &str) -> Result<ByteStream> {
+    pub async fn export_container(self: &Arc<Self>, name: &str) -> Result<ByteStream> {
         let container = self.containers.find(name)?;
         let service = Arc::clone(self);
         let target = Arc::clone(&container);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 impl FileService {
     /// Returns the paths that differ from the image's, sorted.
-    pub(crate) async fn container_changes(&self, name: &str) -> Result<Vec<Change>> {
+    pub async fn container_changes(&self, name: &str) -> Result<Vec<Change>> {
         let container = self.containers.find(name)?;
         let store = Arc::clone(self.images.store());
         let id = container.id.clone();

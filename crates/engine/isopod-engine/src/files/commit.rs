@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 impl FileService {
     /// Creates an image from a container, and returns the image's ID.
-    pub(crate) async fn commit_container(
+    pub async fn commit_container(
         self: &Arc<Self>,
         name: &str,
         request: CommitContainer,

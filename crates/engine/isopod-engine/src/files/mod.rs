@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Reads and writes containers' root file systems.
 #[derive(Debug)]
-pub(crate) struct FileService {
+pub struct FileService {
     host: Arc<Host>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,

@@ -16,8 +16,9 @@ use std::io;
 use std::sync::Arc;
 
 impl ImageService {
-    /// Loads the images of an archive, for a client that may be on a limited socket.
-    pub(crate) async fn load_images(
+    /// Loads the images of an archive. A broken archive leaves nothing behind. Of a multi-platform
+    /// image, only `platform` is unpacked. `is_limited` marks a client on a limited socket.
+    pub async fn load_images(
         self: &Arc<Self>,
         archive: ByteStream,
         platform: Option<String>,
@@ -86,8 +87,9 @@ impl ImageService {
         Ok(stream)
     }
 
-    /// Writes images into one archive, without the files of each image's lowest layers.
-    pub(crate) async fn save_images(
+    /// Writes images into one archive, with the names by which they were asked for. The files of
+    /// each image's `omitted_layers` lowest layers are left out.
+    pub async fn save_images(
         self: &Arc<Self>,
         wanted: Vec<String>,
         platform: Option<String>,
@@ -125,8 +127,8 @@ impl ImageService {
         }))
     }
 
-    /// Makes an image of one layer of a root file system.
-    pub(crate) async fn import_image(
+    /// Creates a single-layer image from the archive of a root file system.
+    pub async fn import_image(
         self: &Arc<Self>,
         request: ImportImage,
         archive: ByteStream,

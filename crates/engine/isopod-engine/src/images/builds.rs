@@ -44,7 +44,7 @@ impl ImageService {
     }
 
     /// Pushes the image with the canonical name `source` under another name.
-    pub(crate) async fn push_image_as(
+    pub async fn push_image_as(
         &self,
         source: &str,
         name: &str,

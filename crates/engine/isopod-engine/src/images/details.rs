@@ -46,7 +46,7 @@ impl ImageService {
     }
 
     /// Returns an image's details, for one platform if it has several.
-    pub(crate) async fn image(&self, name: &str, platform: Option<&str>) -> Result<ImageDetails> {
+    pub async fn inspect(&self, name: &str, platform: Option<&str>) -> Result<ImageDetails> {
         let wanted = parse_platform(platform)?;
         let store = Images::clone(self.store());
         let name = name.to_owned();
@@ -83,7 +83,7 @@ impl ImageService {
     }
 
     /// Returns the steps by which an image was made, the last first.
-    pub(crate) async fn image_history(
+    pub async fn image_history(
         &self,
         name: &str,
         platform: Option<&str>,

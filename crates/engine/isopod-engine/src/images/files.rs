@@ -26,8 +26,8 @@ pub struct ImageFiles {
 }
 
 impl ImageService {
-    /// Opens one platform's image of an index.
-    pub(crate) async fn image_files(
+    /// Opens the files of a local image. `platform` chooses among the images of an index.
+    pub async fn image_files(
         &self,
         name: &str,
         platform: Option<isopod_oci::image::Platform>,

@@ -32,14 +32,14 @@ struct Mark {
 
 impl ImageService {
     /// Returns whether the image `id` may have got its name through a limited socket.
-    pub(crate) fn is_limited_name(&self, reference: &Reference, id: &str) -> bool {
+    pub fn is_limited_name(&self, reference: &Reference, id: &str) -> bool {
         let mark = read(&self.journal, &names::canonical(reference));
         mark.is_some_and(|mark| mark.trusted_id.as_deref() != Some(id))
             && !self.was_pulled(reference, id)
     }
 
     /// Records that a client with full rights has given a name to the image `id`.
-    pub(crate) async fn trust_image_name(&self, name: &str, id: &str) -> Result<()> {
+    pub async fn trust_image_name(&self, name: &str, id: &str) -> Result<()> {
         let name = names::canonical(&names::parse(name)?);
         let Some(mark) = read(&self.journal, &name) else { return Ok(()) };
 

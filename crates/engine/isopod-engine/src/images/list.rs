@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl ImageService {
     /// Lists images, the newest first.
-    pub(crate) async fn images(&self, options: ListImages) -> Result<Vec<ImageSummary>> {
+    pub async fn list(&self, options: ListImages) -> Result<Vec<ImageSummary>> {
         let store = Images::clone(self.store());
         let used = self.image_uses();
         blocking(move || {
@@ -51,7 +51,7 @@ impl ImageService {
     }
 
     /// Maps the ID of each committed image to the ID of the image that it was committed from.
-    pub(crate) async fn image_parents(&self) -> Result<BTreeMap<String, String>> {
+    pub async fn image_parents(&self) -> Result<BTreeMap<String, String>> {
         let store = Images::clone(self.store());
         let parents = blocking(move || Ok(store.parents()?)).await?;
         Ok(parents.iter().map(|(id, parent)| (id.to_string(), parent.to_string())).collect())

@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 /// Pulls, pushes, lists and removes images, and owns the store of their layers.
 #[derive(Debug)]
-pub(crate) struct ImageService {
+pub struct ImageService {
     config: Arc<Config>,
     journal: Arc<Journal>,
     events: Arc<EventService>,
@@ -68,7 +68,7 @@ impl ImageService {
     }
 
     /// The store of images and snapshots. Its methods block.
-    pub(crate) fn store(&self) -> &Arc<Images> {
+    pub fn store(&self) -> &Arc<Images> {
         &self.store
     }
 }

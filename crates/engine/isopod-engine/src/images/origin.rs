@@ -16,7 +16,7 @@ const PREFIX: &str = "pulled/";
 
 impl ImageService {
     /// Returns whether the latest pull of `reference` gave the image `id`.
-    pub(crate) fn was_pulled(&self, reference: &Reference, id: &str) -> bool {
+    pub fn was_pulled(&self, reference: &Reference, id: &str) -> bool {
         was_pulled(&self.journal, reference, id)
     }
 

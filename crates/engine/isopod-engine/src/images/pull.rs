@@ -14,13 +14,13 @@ use std::sync::Arc;
 impl ImageService {
     /// Pulls an image, or every tag of a repository. The pull is given up, and resumed by the
     /// next one, when the stream is dropped.
-    pub(crate) async fn pull_image(self: &Arc<Self>, request: PullImage) -> Result<ProgressStream> {
+    pub async fn pull_image(self: &Arc<Self>, request: PullImage) -> Result<ProgressStream> {
         self.pull_with(request, self.settings.transfer())
     }
 
     /// Like [`Self::pull_image`] for one tag, through the mirrors and with the logins of a
     /// `registries.yaml`.
-    pub(crate) fn pull_image_through(
+    pub fn pull_image_through(
         self: &Arc<Self>,
         request: PullImage,
         registries: &Registries,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 impl ImageService {
     /// Pushes a name, or all names of a repository. The push ends when the stream is dropped.
-    pub(crate) async fn push_image(self: &Arc<Self>, request: PushImage) -> Result<ProgressStream> {
+    pub async fn push_image(self: &Arc<Self>, request: PushImage) -> Result<ProgressStream> {
         let reference = names::parse(&request.reference)?;
         if reference.digest().is_some() {
             return Err(Error::invalid("cannot push a digest reference"));

@@ -31,7 +31,7 @@ impl ImageService {
     }
 
     /// Checks credentials; returns an identity token or an empty text.
-    pub(crate) async fn check_login(&self, auth: RegistryAuth) -> Result<String> {
+    pub async fn check_login(&self, auth: RegistryAuth) -> Result<String> {
         let domain = domain_of(&auth.server_address);
         match self.settings.transfer().client().login(domain, auth.credentials()).await {
             Ok(login) => Ok(login.identity_token.unwrap_or_default()),
@@ -44,9 +44,9 @@ impl ImageService {
         }
     }
 
-    /// Manifest descriptor (media type, digest, size) and platforms (`os/arch/variant`) of what
-    /// the registry has under a name.
-    pub(crate) async fn inspect_distribution(
+    /// Returns the descriptor (media type, digest, size) and the platforms (`os/arch/variant`) of
+    /// an image in a registry.
+    pub async fn inspect_distribution(
         &self,
         reference: &str,
         auth: Option<RegistryAuth>,
@@ -78,8 +78,8 @@ impl ImageService {
         Ok(((descriptor.media_type, digest, descriptor.size), platforms))
     }
 
-    /// Docker's search asks Docker Hub's web site, not a registry; there is nothing like it.
-    pub(crate) async fn search_images(&self, term: &str) -> Result<()> {
+    /// Always fails: registries have no search, and isopod does not ask Docker Hub's web site.
+    pub async fn search_images(&self, term: &str) -> Result<()> {
         Err(Error::new(
             ErrorKind::NotImplemented,
             format_args!(

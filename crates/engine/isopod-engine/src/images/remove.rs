@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 impl ImageService {
     /// Gives an image another name.
-    pub(crate) async fn tag_image(&self, name: &str, new_name: &str) -> Result<()> {
+    pub async fn tag_image(&self, name: &str, new_name: &str) -> Result<()> {
         let reference = names::parse(new_name)?;
         if reference.digest().is_some() {
             return Err(Error::invalid("refusing to create a tag with a digest reference"));

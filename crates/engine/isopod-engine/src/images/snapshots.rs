@@ -28,10 +28,7 @@ impl ImageService {
     }
 
     /// Measures the writable layer of a container.
-    pub(crate) async fn writable_layer_usage(
-        &self,
-        id: &str,
-    ) -> Result<isopod_images::snapshot::Usage> {
+    pub async fn writable_layer_usage(&self, id: &str) -> Result<isopod_images::snapshot::Usage> {
         let store = Arc::clone(&self.store);
         let id = id.to_owned();
         blocking(move || {

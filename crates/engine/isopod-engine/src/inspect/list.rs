@@ -58,10 +58,7 @@ impl<'a> Preselection<'a> {
 
 impl InspectService {
     /// Lists containers, the newest first.
-    pub(crate) async fn containers(
-        &self,
-        options: ListContainers,
-    ) -> Result<Vec<ContainerDetails>> {
+    pub async fn containers(&self, options: ListContainers) -> Result<Vec<ContainerDetails>> {
         check_filters(&options.filters, &FILTERS)?;
         check_values(&options.filters)?;
 
@@ -105,8 +102,9 @@ impl InspectService {
         Ok(selected)
     }
 
-    /// Returns the changes of the list of all containers after a revision.
-    pub(crate) fn list_changes(&self, since: u64) -> ListChanges {
+    /// Returns the changes of the list of all containers after a revision. Revision 0 gets each one.
+    #[must_use]
+    pub fn list_changes(&self, since: u64) -> ListChanges {
         let (mut listed, delta) = self.containers.changes_since(since);
         let mut changed = Vec::from_iter(delta.changed.iter().map(|&it| self.details(&listed[it])));
         self.name_images(&mut changed);

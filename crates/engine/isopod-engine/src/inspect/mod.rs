@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Describes containers. It changes nothing.
 #[derive(Debug)]
-pub(crate) struct InspectService {
+pub struct InspectService {
     config: Arc<Config>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,
@@ -45,7 +45,7 @@ impl InspectService {
     }
 
     /// Returns a container's details. With `size`, its files are walked to measure them.
-    pub(crate) async fn container(&self, name: &str, size: bool) -> Result<ContainerDetails> {
+    pub async fn container(&self, name: &str, size: bool) -> Result<ContainerDetails> {
         let container = self.containers.find(name)?;
         let mut details = self.details(&container);
         details.driver_data = self.driver_data(&container.id);
@@ -145,7 +145,7 @@ impl InspectService {
     }
 
     /// Returns the text that was stored when a container was created.
-    pub(crate) fn container_memo(&self, name: &str) -> Result<String> {
+    pub fn container_memo(&self, name: &str) -> Result<String> {
         Ok(self.containers.find(name)?.look(|record| record.memo.clone()))
     }
 }

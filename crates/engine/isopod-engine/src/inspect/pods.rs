@@ -8,13 +8,13 @@ use isopod_base::times::Timestamp;
 
 impl InspectService {
     /// Lists the containers of all pods.
-    pub(crate) fn pod_containers(&self) -> Vec<PodContainer> {
+    pub fn pod_containers(&self) -> Vec<PodContainer> {
         let all = self.containers.all();
         all.iter().filter_map(|container| container.look(PodContainer::of)).collect()
     }
 
     /// Finds a pod's container by its id or a unique prefix of it.
-    pub(crate) fn pod_container(&self, id: &str) -> Result<PodContainer> {
+    pub fn pod_container(&self, id: &str) -> Result<PodContainer> {
         let container = self.containers.find(id)?;
         let mut found = container.look(PodContainer::of).ok_or_else(|| Error::no_container(id))?;
         found.state.health = container.health_now();

@@ -26,7 +26,7 @@ impl InspectService {
     /// Samples a container's resource usage. With `stream` there is a sample each second until it
     /// is removed. Otherwise there is one, which `one_shot` takes at once, without CPU usage to
     /// compare with.
-    pub(crate) async fn container_stats(
+    pub async fn container_stats(
         self: &Arc<Self>,
         name: &str,
         stream: bool,

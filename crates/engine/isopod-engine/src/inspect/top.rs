@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 impl InspectService {
     /// The processes of a container, by the host's `ps` with the given arguments (`-ef` when
     /// empty).
-    pub(crate) async fn container_top(&self, name: &str, ps_args: &str) -> Result<Top> {
+    pub async fn container_top(&self, name: &str, ps_args: &str) -> Result<Top> {
         let container = self.containers.find(name)?;
         match container.status() {
             Status::Running | Status::Paused => {}

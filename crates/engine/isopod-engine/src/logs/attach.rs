@@ -10,11 +10,7 @@ use isopod_supervisor::protocol::{Attach, Reply, Request};
 impl LogService {
     /// Attaches to the streams of a container. One that does not run yet may be attached to:
     /// the streams begin when it is started.
-    pub(crate) async fn attach_container(
-        &self,
-        name: &str,
-        options: AttachContainer,
-    ) -> Result<Attached> {
+    pub async fn attach_container(&self, name: &str, options: AttachContainer) -> Result<Attached> {
         let container = self.containers.find(name)?;
         let record = container.record();
         match record.state.status {
@@ -72,7 +68,7 @@ impl LogService {
     }
 
     /// Reports that a client left a container, or one of its exec sessions, by the detach keys.
-    pub(crate) fn note_detach(&self, container: &str, exec: Option<&str>) {
+    pub fn note_detach(&self, container: &str, exec: Option<&str>) {
         let Ok(container) = self.containers.find(container) else { return };
         match exec {
             None => self.containers.emit(&container, "detach", &[]),
@@ -83,7 +79,7 @@ impl LogService {
     }
 
     /// Sets the size of a container's terminal.
-    pub(crate) async fn resize_container(&self, name: &str, height: u16, width: u16) -> Result<()> {
+    pub async fn resize_container(&self, name: &str, height: u16, width: u16) -> Result<()> {
         let container = self.containers.find(name)?;
         let link = container.running_link()?;
         link.request(&Request::Resize { exec: None, height, width }).await?;

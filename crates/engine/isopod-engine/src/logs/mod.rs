@@ -30,7 +30,7 @@ enum Portion {
 
 /// Serves containers' logs, and attaches clients to their streams.
 #[derive(Debug)]
-pub(crate) struct LogService {
+pub struct LogService {
     config: Arc<Config>,
     containers: Arc<ContainerStore>,
 }
@@ -41,7 +41,7 @@ impl LogService {
     }
 
     /// Returns the log of a container.
-    pub(crate) async fn container_logs(&self, name: &str, options: ReadLogs) -> Result<LogStream> {
+    pub async fn container_logs(&self, name: &str, options: ReadLogs) -> Result<LogStream> {
         let container = self.containers.find(name)?;
         if !options.stdout && !options.stderr {
             return Err(Error::invalid("Bad parameters: you must choose at least one stream"));
@@ -97,7 +97,7 @@ impl LogService {
     }
 
     /// Makes a running container's supervisor open its log file again, after a rotation.
-    pub(crate) async fn reopen_log(&self, id: &str) -> Result<()> {
+    pub async fn reopen_log(&self, id: &str) -> Result<()> {
         let link = self.containers.find(id)?.running_link()?;
         link.request(&Request::ReopenLog).await.map(drop)
     }

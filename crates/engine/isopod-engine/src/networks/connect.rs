@@ -107,7 +107,7 @@ impl NetworkService {
     }
 
     /// Puts a container into a network.
-    pub(crate) async fn connect_network(
+    pub async fn connect_network(
         self: &Arc<Self>,
         network: &str,
         container: &str,
@@ -219,7 +219,7 @@ impl NetworkService {
     }
 
     /// Takes a container out of a network.
-    pub(crate) async fn disconnect_network(
+    pub async fn disconnect_network(
         self: &Arc<Self>,
         network: &str,
         container: &str,

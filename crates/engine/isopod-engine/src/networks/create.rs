@@ -470,10 +470,7 @@ impl NetworkService {
     }
 
     /// Makes a network and its bridge.
-    pub(crate) async fn create_network(
-        self: &Arc<Self>,
-        request: CreateNetwork,
-    ) -> Result<Network> {
+    pub async fn create_network(self: &Arc<Self>, request: CreateNetwork) -> Result<Network> {
         let service = Arc::clone(self);
         let span = tracing::info_span!("network", name = %request.name);
         let creation = blocking(move || service.make_network(request));

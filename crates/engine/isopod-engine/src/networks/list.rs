@@ -11,7 +11,7 @@ const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope"
 
 impl NetworkService {
     /// Lists the networks that pass the filters.
-    pub(crate) fn networks(&self, filters: &Filters) -> Result<Vec<NetworkDetails>> {
+    pub fn list(&self, filters: &Filters) -> Result<Vec<NetworkDetails>> {
         check_filters(filters, &FILTERS)?;
         let mut list = Vec::new();
         for network in self.all() {
@@ -24,7 +24,7 @@ impl NetworkService {
     }
 
     /// Returns a network with its running containers.
-    pub(crate) fn network(&self, name: &str) -> Result<NetworkDetails> {
+    pub fn inspect(&self, name: &str) -> Result<NetworkDetails> {
         let mut details = NetworkDetails { network: self.find(name)?, members: Vec::new() };
         self.add_members(std::slice::from_mut(&mut details));
         Ok(details)

@@ -56,7 +56,7 @@ const ID_IN_NAME: usize = 12;
 
 /// Manages networks, containers' endpoints and ports, and the names by which they find each other.
 #[derive(Debug)]
-pub(crate) struct NetworkService {
+pub struct NetworkService {
     config: Arc<Config>,
     journal: Arc<Journal>,
     events: Arc<EventService>,

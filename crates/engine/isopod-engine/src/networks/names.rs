@@ -53,7 +53,7 @@ impl NetworkService {
     }
 
     /// Returns the addresses of `host-gateway`.
-    pub(crate) fn host_gateways(&self) -> Vec<IpAddr> {
+    pub fn host_gateways(&self) -> Vec<IpAddr> {
         if !self.options.host_gateways.is_empty() {
             return self.options.host_gateways.clone();
         }

@@ -44,13 +44,13 @@ pub(super) fn is_attached(record: &Record) -> bool {
 
 impl NetworkService {
     /// Sets the source of overlay interfaces. Only the first call counts.
-    pub(crate) fn set_overlay_driver(&self, driver: Weak<dyn OverlayDriver>) {
+    pub fn set_overlay_driver(&self, driver: Weak<dyn OverlayDriver>) {
         self.overlay_driver.get_or_init(|| driver);
     }
 
-    /// Gives a running container the interface of its pod, unless it has that one. This is for a pod
+    /// Gives a running container the interface of its pod, unless it has it already. This is for a pod
     /// that comes after the container's start, as after a reboot or a change of its networks.
-    pub(crate) async fn refresh_overlay(self: &Arc<Self>, container_id: &str) -> Result<()> {
+    pub async fn refresh_overlay(self: &Arc<Self>, container_id: &str) -> Result<()> {
         let Ok(container) = self.containers.find(container_id) else { return Ok(()) };
         let _operation = container.operation.lock().await;
         self.refresh_link(&container).await
@@ -82,7 +82,7 @@ impl NetworkService {
     }
 
     /// Returns the process ID and the overlay interface of a container that runs.
-    pub(crate) fn running_overlay_link(&self, container_id: &str) -> Option<(i32, OverlayLink)> {
+    pub fn running_overlay_link(&self, container_id: &str) -> Option<(i32, OverlayLink)> {
         self.containers.find(container_id).ok()?.look(|record| {
             let link = record.overlay.link.as_ref().filter(|_| record.state.status.is_alive())?;
             Some((record.state.pid, link.clone()))

@@ -49,7 +49,7 @@ impl NetworkService {
 
     /// Takes a network out of the index, after which no container can join it.
     fn unlist_if_unused(&self, network: &Network) -> Result<Option<Entry>> {
-        let members = self.network(&network.id)?.members.into_iter();
+        let members = self.inspect(&network.id)?.members.into_iter();
         let running = members.filter_map(|member| Some((member.endpoint?.id, member.name)));
 
         // Endpoints are activated under this lock, so none appears between the check and the removal.

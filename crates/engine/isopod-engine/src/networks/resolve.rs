@@ -195,7 +195,7 @@ impl Upstream for View {
 
 impl NetworkService {
     /// Returns the name servers of a container without `--dns`.
-    pub(crate) fn name_servers(&self) -> Vec<SocketAddr> {
+    pub fn name_servers(&self) -> Vec<SocketAddr> {
         self.name_servers_of(&Record::default())
     }
 

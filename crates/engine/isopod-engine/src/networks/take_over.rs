@@ -38,7 +38,7 @@ pub struct TakeOver {
 impl NetworkService {
     /// Gives a container its ports and aliases, takes the predecessor's away, and swaps their names.
     /// Then waits for the predecessor's connections to end; it keeps running.
-    pub(crate) async fn take_over(self: &Arc<Self>, name: &str, request: TakeOver) -> Result<()> {
+    pub async fn take_over(self: &Arc<Self>, name: &str, request: TakeOver) -> Result<()> {
         let new = self.containers.find(name)?;
         let old = self.containers.find(&request.predecessor)?;
         if new.id == old.id {
@@ -58,11 +58,7 @@ impl NetworkService {
     }
 
     /// Takes a container's aliases away, and waits for its connections to end. It keeps running.
-    pub(crate) async fn drain_container(
-        self: &Arc<Self>,
-        name: &str,
-        timeout: Duration,
-    ) -> Result<()> {
+    pub async fn drain_container(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<()> {
         let container = self.containers.find(name)?;
         let operation = container.operation.lock().await;
         if !container.status().is_alive() {

@@ -50,7 +50,7 @@ use std::sync::Arc;
 
 /// Turns containers' records into OCI runtime configurations.
 #[derive(Debug)]
-pub(crate) struct SpecService {
+pub struct SpecService {
     config: Arc<Config>,
     host: Arc<Host>,
     launcher: Arc<Launcher>,
@@ -254,12 +254,13 @@ impl SpecService {
     }
 
     /// Returns the directories of CDI specifications.
-    pub(crate) fn cdi_directories(&self) -> &[PathBuf] {
+    #[must_use]
+    pub fn cdi_directories(&self) -> &[PathBuf] {
         &self.cdi_directories
     }
 
     /// Returns the qualified names of the CDI devices that the specifications define.
-    pub(crate) async fn cdi_devices(&self) -> Result<Vec<String>> {
+    pub async fn cdi_devices(&self) -> Result<Vec<String>> {
         let directories = self.cdi_directories.clone();
         blocking(move || Ok(cdi::device_names(&directories))).await
     }

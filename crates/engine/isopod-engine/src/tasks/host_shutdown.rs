@@ -21,7 +21,7 @@ const KILL_LIMIT: Duration = Duration::from_secs(10);
 impl TaskService {
     /// Stops all containers at the same time, each with its own stop signal and timeout. This
     /// engine restarts no container afterwards.
-    pub(crate) async fn stop_containers_for_shutdown(self: &Arc<Self>) {
+    pub async fn stop_containers_for_shutdown(self: &Arc<Self>) {
         self.suspend_restarts();
         let mut stops = JoinSet::new();
         for container in self.containers.all() {

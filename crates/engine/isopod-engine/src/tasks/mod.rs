@@ -33,7 +33,7 @@ use std::sync::atomic::AtomicBool;
 
 /// Starts, watches, stops and restarts containers.
 #[derive(Debug)]
-pub(crate) struct TaskService {
+pub struct TaskService {
     config: Arc<Config>,
     reserve: Arc<Reserve>,
     settings: Arc<LiveSettings>,

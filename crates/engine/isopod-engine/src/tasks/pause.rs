@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 impl TaskService {
     /// Freezes all processes of a container.
-    pub(crate) async fn pause_container(&self, name: &str) -> Result<()> {
+    pub async fn pause_container(&self, name: &str) -> Result<()> {
         let container = self.containers.find(name)?;
         traced(container.span(), "pause the container", async {
             let _operation = container.operation.lock().await;
@@ -43,7 +43,7 @@ impl TaskService {
     }
 
     /// Thaws all processes of a paused container.
-    pub(crate) async fn unpause_container(&self, name: &str) -> Result<()> {
+    pub async fn unpause_container(&self, name: &str) -> Result<()> {
         let container = self.containers.find(name)?;
         traced(container.span(), "unpause the container", async {
             let _operation = container.operation.lock().await;

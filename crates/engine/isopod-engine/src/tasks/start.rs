@@ -27,7 +27,7 @@ pub(super) enum StartedBy {
 
 impl TaskService {
     /// Starts a container. `NotModified` when it runs already.
-    pub(crate) async fn start_container(self: &Arc<Self>, name: &str) -> Result<()> {
+    pub async fn start_container(self: &Arc<Self>, name: &str) -> Result<()> {
         let container = self.containers.find(name)?;
         traced(container.span(), "start the container", self.start(&container, StartedBy::User))
             .await

@@ -20,7 +20,7 @@ const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
 impl TaskService {
     /// Asks a container to end, and kills it when it has not after `timeout_secs` (negative:
     /// never). With `None`, the container's own setting applies. `NotModified` when it does not run.
-    pub(crate) async fn stop_container(
+    pub async fn stop_container(
         self: &Arc<Self>,
         name: &str,
         signal: Option<&str>,
@@ -41,7 +41,7 @@ impl TaskService {
     }
 
     /// Stops and starts a container.
-    pub(crate) async fn restart_container(
+    pub async fn restart_container(
         self: &Arc<Self>,
         name: &str,
         signal: Option<&str>,
@@ -66,11 +66,7 @@ impl TaskService {
 
     /// Sends a signal to a container's process; `KILL` and the container's stop signal count as
     /// the user's wish that it stay ended.
-    pub(crate) async fn kill_container(
-        self: &Arc<Self>,
-        name: &str,
-        signal: Option<&str>,
-    ) -> Result<()> {
+    pub async fn kill_container(self: &Arc<Self>, name: &str, signal: Option<&str>) -> Result<()> {
         let container = self.containers.find(name)?;
         traced(container.span(), "signal the container", async {
             let number = match signal {

@@ -46,7 +46,7 @@ impl ContainerWait {
 
 impl TaskService {
     /// Begins to wait; when this returns the wait is registered.
-    pub(crate) async fn wait_container(
+    pub async fn wait_container(
         &self,
         name: &str,
         condition: WaitCondition,

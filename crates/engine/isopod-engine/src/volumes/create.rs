@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 impl VolumeService {
     /// Creates a volume. One of that name that already exists is returned as it is.
-    pub(crate) async fn create_volume(&self, request: CreateVolume) -> Result<Volume> {
+    pub async fn create_volume(&self, request: CreateVolume) -> Result<Volume> {
         let anonymous = request.name.is_empty();
         let name = if anonymous { isopod_base::id::full() } else { request.name.clone() };
         self.make_volume(name, anonymous, request).await

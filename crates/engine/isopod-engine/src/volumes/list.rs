@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 impl VolumeService {
     /// Returns a volume by its name.
-    pub(crate) async fn volume(&self, name: &str) -> Result<Volume> {
+    pub async fn inspect(&self, name: &str) -> Result<Volume> {
         match self.get(name) {
             Some(volume) if volume.is_of_plugin() => self.refresh_volume(volume).await,
             Some(volume) => Ok(volume),
@@ -18,7 +18,7 @@ impl VolumeService {
     }
 
     /// Lists volumes by the filters `name label dangling driver`, with warnings for the user.
-    pub(crate) async fn volumes(&self, filters: &Filters) -> Result<(Vec<Volume>, Vec<String>)> {
+    pub async fn list(&self, filters: &Filters) -> Result<(Vec<Volume>, Vec<String>)> {
         check_filters(filters, &["name", "label", "dangling", "driver"])?;
         for value in filters.get("dangling").into_iter().flatten() {
             if !is_true(value) && !is_false(value) {

@@ -36,7 +36,7 @@ const STAGE: &str = ".new";
 
 /// Creates, mounts and removes volumes, both local ones and those of plugins.
 #[derive(Debug)]
-pub(crate) struct VolumeService {
+pub struct VolumeService {
     config: Arc<Config>,
     journal: Arc<Journal>,
     events: Arc<EventService>,

@@ -53,9 +53,9 @@ async fn two_teams() -> Bench {
         bench.create(&["sleep", "1000"], change).await;
 
         let volume = CreateVolume { name: name.clone(), labels, ..CreateVolume::default() };
-        bench.engine.create_volume(volume).await.unwrap();
+        bench.engine.volumes.create_volume(volume).await.unwrap();
         let commit = CommitContainer { reference: name.clone(), ..CommitContainer::default() };
-        bench.engine.commit_container(&name, commit).await.unwrap();
+        bench.engine.files.commit_container(&name, commit).await.unwrap();
     }
     bench
 }
@@ -201,7 +201,7 @@ async fn a_confined_container_gets_the_labels_and_refers_to_ids() {
     assert_eq!(confined.config.labels, map("team", "a"));
     assert_eq!(confined.host.volumes_from, [format!("{id}:ro")]);
     assert_eq!(confined.host.pid_mode, PidMode::Container(id));
-    assert_eq!(bench.engine.volume("new").await.unwrap().labels, map("team", "a"));
+    assert_eq!(bench.engine.volumes.inspect("new").await.unwrap().labels, map("team", "a"));
 
     assert!(confine(&bench, &scope, |it| it.config.labels = map("team", "a")).await.is_ok());
     let other = confine(&bench, &scope, |it| it.config.labels = map("team", "b")).await;
@@ -231,14 +231,14 @@ async fn networks_and_sessions_belong_to_a_team() {
     let scope = without(&[]);
 
     for (name, is_own) in [("of-a", true), ("of-b", false)] {
-        engine.start_container(name).await.unwrap();
+        engine.tasks.start_container(name).await.unwrap();
         let command = CreateExec { cmd: vec!["true".into()], ..CreateExec::default() };
-        let session = engine.create_exec(name, command).await.unwrap();
+        let session = engine.execs.create_exec(name, command).await.unwrap();
         assert_eq!(scope.exec(engine, &session).await.is_ok(), is_own, "{name}");
     }
 
     // The network `none` always exists, and has no labels.
-    let id = engine.network("none").unwrap().network.id;
+    let id = engine.networks.inspect("none").unwrap().network.id;
     assert_eq!(unlabelled(without(&[])).network(engine, "none").unwrap(), id);
     assert_refused(scope.network(engine, "none"), "not found");
     let named = confine(&bench, &scope, |it| it.host.network_mode = NetworkMode::Named("x".into()));
@@ -322,7 +322,7 @@ async fn a_label_cannot_carry_an_instruction() {
     ] {
         let scope = Scope { labels: map(key, value), ..without(&[]) };
         let socket = CreateSocket { name: "ci".into(), scope, ..CreateSocket::default() };
-        assert_eq!(bench.engine.plan_socket(socket).is_ok(), is_valid, "{key}={value}");
+        assert_eq!(bench.engine.sockets.plan_socket(socket).is_ok(), is_valid, "{key}={value}");
     }
 }
 

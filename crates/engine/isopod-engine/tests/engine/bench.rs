@@ -1,8 +1,8 @@
 //! An engine in directories of its own, with an image of busybox in it.
 
 use isopod_engine::{
-    Attached, Config, ContainerDetails, CreateContainer, Engine, ImportImage, NetworkMode,
-    RemoveContainer, StreamKind, WaitCondition,
+    Attached, Config, ContainerDetails, CreateContainer, CreateOptions, Engine, ImportImage,
+    NetworkMode, OpenOptions, RemoveContainer, StreamKind, WaitCondition,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,7 +47,9 @@ impl Bench {
     /// Opens an engine and imports the image `box`.
     pub(crate) async fn new() -> Self {
         let dir = Arc::new(tempfile::tempdir().expect("directory"));
-        let engine = Engine::open(config(dir.path())).await.expect("the engine opens");
+        let engine = Engine::open(config(dir.path()), OpenOptions::default())
+            .await
+            .expect("the engine opens");
         let bench = Self { engine, dir };
         bench.import().await;
         bench
@@ -94,7 +96,8 @@ impl Bench {
             changes: vec!["ENV PATH=/bin".into()],
             ..ImportImage::default()
         };
-        let mut progress = self.engine.import_image(request, receiver).await.expect("imports");
+        let mut progress =
+            self.engine.images.import_image(request, receiver).await.expect("imports");
         sender.send(Ok(bytes.into())).await.expect("is read");
         drop(sender);
         while let Some(step) = progress.recv().await {
@@ -109,7 +112,7 @@ impl Bench {
     ) -> String {
         let mut request = request(words);
         change(&mut request);
-        self.engine.create_container(request).await.expect("creates").id
+        self.engine.creator.create(request, CreateOptions::default()).await.expect("creates").id
     }
 
     /// Runs a container to its end; exit code and output.
@@ -125,9 +128,11 @@ impl Bench {
             stream: true,
             ..isopod_engine::AttachContainer::default()
         };
-        let mut attached = self.engine.attach_container(&id, options).await.expect("attaches");
-        let wait = self.engine.wait_container(&id, WaitCondition::NextExit).await.expect("waits");
+        let mut attached = self.engine.logs.attach_container(&id, options).await.expect("attaches");
+        let wait =
+            self.engine.tasks.wait_container(&id, WaitCondition::NextExit).await.expect("waits");
         self.engine
+            .tasks
             .start_container(&id)
             .await
             .unwrap_or_else(|error| panic!("starts: {}", error.full_message()));
@@ -135,6 +140,7 @@ impl Bench {
         let exit = wait.result().await.exit_code;
         let _ = self
             .engine
+            .containers
             .remove_container(&id, RemoveContainer { volumes: true, ..RemoveContainer::default() })
             .await;
         (exit, out + &err)
@@ -153,7 +159,7 @@ impl Bench {
     }
 
     pub(crate) async fn details(&self, id: &str) -> ContainerDetails {
-        self.engine.container(id, false).await.expect("inspects")
+        self.engine.inspector.container(id, false).await.expect("inspects")
     }
 }
 

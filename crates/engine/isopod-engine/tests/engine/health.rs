@@ -39,7 +39,7 @@ async fn start(
     };
 
     let id = bench.create(&["sleep", "1000"], configure).await;
-    bench.engine.start_container(&id).await.unwrap();
+    bench.engine.tasks.start_container(&id).await.unwrap();
     id
 }
 

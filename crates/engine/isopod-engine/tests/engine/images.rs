@@ -2,7 +2,8 @@
 
 use crate::peer::Registry;
 use isopod_engine::{
-    Config, Engine, ErrorKind, ImportImage, Progress, ProgressStream, PullImage, PushImage,
+    Config, Engine, ErrorKind, ImportImage, OpenOptions, Progress, ProgressStream, PullImage,
+    PushImage,
 };
 use isopod_oci::image::{Descriptor, media_type};
 use isopod_registry::{Client, Reference};
@@ -21,7 +22,7 @@ impl Bench {
     pub(crate) async fn new() -> Self {
         let dir = temp_dir("images").unwrap();
         let config = Config::in_directories(dir.path().join("data"), dir.path().join("exec"));
-        Self { engine: Engine::open(config).await.unwrap(), dir }
+        Self { engine: Engine::open(config, OpenOptions::default()).await.unwrap(), dir }
     }
 
     /// Imports a root file system of a few files, told apart by `content`.
@@ -37,7 +38,8 @@ impl Bench {
             changes: vec!["CMD [\"true\"]".to_owned(), "LABEL a=b".to_owned()],
             ..ImportImage::default()
         };
-        let steps = finish(self.engine.import_image(request, stream_of(&tar)).await.unwrap()).await;
+        let steps =
+            finish(self.engine.images.import_image(request, stream_of(&tar)).await.unwrap()).await;
         steps.unwrap().last().unwrap().status.clone()
     }
 
@@ -47,16 +49,16 @@ impl Bench {
             platform: platform.map(str::to_owned),
             ..PullImage::default()
         };
-        finish(self.engine.pull_image(request).await.unwrap()).await
+        finish(self.engine.images.pull_image(request).await.unwrap()).await
     }
 
     pub(crate) async fn push(&self, name: &str) -> Result<Vec<Progress>, String> {
         let request = PushImage { reference: name.to_owned(), ..PushImage::default() };
-        finish(self.engine.push_image(request).await.unwrap()).await
+        finish(self.engine.images.push_image(request).await.unwrap()).await
     }
 
     async fn ids(&self) -> Vec<String> {
-        let all = self.engine.images(Default::default()).await.unwrap();
+        let all = self.engine.images.list(Default::default()).await.unwrap();
         all.into_iter().map(|image| image.id).collect()
     }
 }
@@ -109,7 +111,7 @@ async fn an_image_goes_to_a_registry_and_comes_back() {
     let bench = Bench::new().await;
     let id = bench.import("app:1", "one").await;
     let name = registry.name("team/app:1");
-    bench.engine.tag_image("app:1", &name).await.unwrap();
+    bench.engine.images.tag_image("app:1", &name).await.unwrap();
     let pushed = bench.push(&name).await.unwrap();
     let lines = words(&pushed);
     let repository = format!("127.0.0.1:{}/team/app", registry.address.rsplit(':').next().unwrap());
@@ -127,11 +129,11 @@ async fn an_image_goes_to_a_registry_and_comes_back() {
     let manifest = isopod_oci::image::Manifest::parse(&document.bytes).unwrap();
     assert_eq!(manifest.layers[0].media_type, media_type::LAYER_GZIP);
     assert_eq!(bench.ids().await, std::slice::from_ref(&id));
-    let details = bench.engine.image(&name, None).await.unwrap();
+    let details = bench.engine.images.inspect(&name, None).await.unwrap();
     assert!(details.summary.repo_digests.contains(&format!("{repository}@{digest}")));
 
     let other = registry.name("other/app:2");
-    bench.engine.tag_image(&name, &other).await.unwrap();
+    bench.engine.images.tag_image(&name, &other).await.unwrap();
     let mounted = words(&bench.push(&other).await.unwrap());
     assert!(mounted.iter().any(|line| line.ends_with(": Mounted from team/app")), "{mounted:?}");
 
@@ -146,7 +148,7 @@ async fn an_image_goes_to_a_registry_and_comes_back() {
         [format!(": Digest: {digest}"), format!(": Status: Downloaded newer image for {name}")];
     assert_eq!(pulled[pulled.len() - 2..], ending);
     assert_eq!(fresh.ids().await, std::slice::from_ref(&id));
-    let details = fresh.engine.image(&name, None).await.unwrap();
+    let details = fresh.engine.images.inspect(&name, None).await.unwrap();
     assert_eq!(details.summary.repo_tags, std::slice::from_ref(&name));
     assert_eq!(details.summary.repo_digests, [format!("{repository}@{digest}")]);
     assert_eq!(details.config.cmd, Some(vec!["true".to_owned()]));
@@ -159,7 +161,7 @@ async fn an_image_goes_to_a_registry_and_comes_back() {
     assert_eq!(removed.len(), 1, "the other name stays: {removed:?}");
     fresh.engine.remove_image(&other, false, true).await.unwrap();
     assert!(fresh.ids().await.is_empty());
-    let missing = fresh.engine.image(&name, None).await.unwrap_err();
+    let missing = fresh.engine.images.inspect(&name, None).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::NotFound);
     assert_eq!(missing.full_message(), format!("No such image: {name}"));
 }
@@ -170,7 +172,7 @@ async fn damage_in_the_registry_is_named_and_leaves_nothing() {
     let bench = Bench::new().await;
     bench.import("app:1", "two").await;
     let name = registry.name("app:1");
-    bench.engine.tag_image("app:1", &name).await.unwrap();
+    bench.engine.images.tag_image("app:1", &name).await.unwrap();
     bench.push(&name).await.unwrap();
     let (largest, _) =
         files(&registry.storage()).into_iter().max_by_key(|(_, size)| *size).unwrap();
@@ -216,7 +218,7 @@ async fn the_platform_chooses_from_an_index() {
     let bench = Bench::new().await;
     let id = bench.import("app:1", "three").await;
     let name = registry.name("app:one");
-    bench.engine.tag_image("app:1", &name).await.unwrap();
+    bench.engine.images.tag_image("app:1", &name).await.unwrap();
     let pushed = bench.push(&name).await.unwrap();
     let (_, digest, size) = pushed.last().unwrap().pushed.clone().unwrap();
     let mut entry = Descriptor::new(media_type::MANIFEST, digest.parse().unwrap(), size);
@@ -246,7 +248,7 @@ async fn other_tools_read_what_is_pushed_and_saved() {
     let bench = Bench::new().await;
     let id = bench.import("app:1", "four").await;
     let name = registry.name("app:1");
-    bench.engine.tag_image("app:1", &name).await.unwrap();
+    bench.engine.images.tag_image("app:1", &name).await.unwrap();
     bench.push(&name).await.unwrap();
     let path = |name: &str| bench.dir.path().join(name).display().to_string();
     let pulled = path("pulled.tar");
@@ -257,7 +259,8 @@ async fn other_tools_read_what_is_pushed_and_saved() {
         &["copy", "--src-tls-verify=false", &from, &format!("docker-archive:{pulled}:x:1")],
     );
 
-    let mut archive = bench.engine.save_images(vec!["app:1".to_owned()], None, 0).await.unwrap();
+    let mut archive =
+        bench.engine.images.save_images(vec!["app:1".to_owned()], None, 0).await.unwrap();
     let mut bytes = Vec::new();
     while let Some(chunk) = archive.recv().await {
         bytes.extend_from_slice(&chunk.unwrap());
@@ -268,9 +271,10 @@ async fn other_tools_read_what_is_pushed_and_saved() {
     run("skopeo", &["copy", "--dest-tls-verify=false", &format!("docker-archive:{saved}"), &to]);
 
     let fresh = Bench::new().await;
-    let loaded =
-        finish(fresh.engine.load_images(stream_of(Path::new(&pulled)), None, false).await.unwrap())
-            .await;
+    let loaded = finish(
+        fresh.engine.images.load_images(stream_of(Path::new(&pulled)), None, false).await.unwrap(),
+    )
+    .await;
     let said: Vec<_> = loaded.unwrap().into_iter().filter_map(|step| step.stream).collect();
     assert_eq!(said, ["Loaded image: x:1\n"]);
     fresh.pull(&registry.name("copied:1"), None).await.unwrap();
@@ -278,7 +282,8 @@ async fn other_tools_read_what_is_pushed_and_saved() {
     let broken = bench.dir.path().join("broken.tar");
     std::fs::write(&broken, &std::fs::read(&saved).unwrap()[..2000]).unwrap();
     let failure =
-        finish(fresh.engine.load_images(stream_of(&broken), None, false).await.unwrap()).await;
+        finish(fresh.engine.images.load_images(stream_of(&broken), None, false).await.unwrap())
+            .await;
     assert!(failure.is_err());
 }
 
@@ -290,16 +295,16 @@ async fn bad_names_are_refused_in_dockers_words() {
     }
     let bench = Bench::new().await;
     let pull = PullImage { reference: "a b".to_owned(), ..PullImage::default() };
-    let error = bench.engine.pull_image(pull).await.unwrap_err();
+    let error = bench.engine.images.pull_image(pull).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.full_message()),
         (ErrorKind::InvalidParameter, "invalid reference format".to_owned())
     );
-    let error = bench.engine.image("Nope", None).await.unwrap_err();
+    let error = bench.engine.images.inspect("Nope", None).await.unwrap_err();
     assert!(error.full_message().ends_with("must be lowercase"), "{error}");
-    let error = bench.engine.image("nope", None).await.unwrap_err();
+    let error = bench.engine.images.inspect("nope", None).await.unwrap_err();
     assert_eq!(error.full_message(), "No such image: nope:latest");
     let push = PushImage { reference: "nope:1".to_owned(), ..PushImage::default() };
-    let outcome = finish(bench.engine.push_image(push).await.unwrap()).await;
+    let outcome = finish(bench.engine.images.push_image(push).await.unwrap()).await;
     assert_eq!(outcome.unwrap_err(), "An image does not exist locally with the tag: nope");
 }

@@ -2,9 +2,9 @@
 
 use crate::bench::{Bench, read_all, request, skip_unless_possible};
 use isopod_engine::{
-    AttachContainer, CommitContainer, CreateExec, ErrorKind, EventType, ListContainers, PutArchive,
-    ReadLogs, RemoveContainer, RestartPolicy, StartExec, Status, SubscribeEvents, UpdateContainer,
-    WaitCondition,
+    AttachContainer, CommitContainer, CreateExec, CreateOptions, ErrorKind, EventType,
+    ListContainers, PutArchive, ReadLogs, RemoveContainer, RestartPolicy, StartExec, Status,
+    SubscribeEvents, UpdateContainer, WaitCondition,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -27,7 +27,7 @@ async fn programs_that_cannot_be_run_are_told() {
         ("/etc/passwd", ErrorKind::CommandNotExecutable, 126),
     ] {
         let id = bench.create(&[program], |_| {}).await;
-        let error = bench.engine.start_container(&id).await.expect_err("cannot start");
+        let error = bench.engine.tasks.start_container(&id).await.expect_err("cannot start");
         assert_eq!(error.kind(), kind, "{}", error.full_message());
         let state = bench.details(&id).await.state;
         assert_eq!((state.status, state.exit_code), (Status::Created, code));
@@ -42,21 +42,23 @@ async fn names_conflict_and_change() {
     let id = bench.create(&["true"], |r| r.name = Some("one".into())).await;
     let mut second = request(&["true"]);
     second.name = Some("one".into());
-    let error = bench.engine.create_container(second).await.expect_err("taken");
+    let error =
+        bench.engine.creator.create(second, CreateOptions::default()).await.expect_err("taken");
     assert_eq!(
         error.to_string(),
         format!(
             "Conflict. The container name \"/one\" is already in use by container \"{id}\". You have to remove (or rename) that container to be able to reuse that name."
         )
     );
-    bench.engine.rename_container("one", "two").await.expect("renames");
+    bench.engine.containers.rename_container("one", "two").await.expect("renames");
     assert_eq!(bench.details("two").await.id, id);
-    let error = bench.engine.container("one", false).await.expect_err("gone");
+    let error = bench.engine.inspector.container("one", false).await.expect_err("gone");
     assert_eq!(error.to_string(), "No such container: one");
     assert_eq!(bench.details(&id[..12]).await.name, "two");
     let mut missing = request(&["true"]);
     missing.config.image = "nowhere".into();
-    let error = bench.engine.create_container(missing).await.expect_err("no image");
+    let error =
+        bench.engine.creator.create(missing, CreateOptions::default()).await.expect_err("no image");
     assert_eq!(
         (error.kind(), error.to_string().as_str()),
         (ErrorKind::NotFound, "No such image: nowhere:latest")
@@ -70,27 +72,27 @@ async fn stop_kill_pause_and_restart() {
     let engine = &bench.engine;
     let trap = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.05; done";
     let id = bench.create(&["sh", "-c", trap], |_| {}).await;
-    engine.start_container(&id).await.expect("starts");
-    let error = engine.start_container(&id).await.expect_err("runs");
+    engine.tasks.start_container(&id).await.expect("starts");
+    let error = engine.tasks.start_container(&id).await.expect_err("runs");
     assert_eq!(error.kind(), ErrorKind::NotModified);
-    engine.pause_container(&id).await.expect("pauses");
+    engine.tasks.pause_container(&id).await.expect("pauses");
     assert_eq!(bench.details(&id).await.state.status, Status::Paused);
-    engine.unpause_container(&id).await.expect("resumes");
+    engine.tasks.unpause_container(&id).await.expect("resumes");
     wait_for_log(&bench, &id, "up").await;
-    engine.stop_container(&id, None, Some(180)).await.expect("stops");
+    engine.tasks.stop_container(&id, None, Some(180)).await.expect("stops");
     assert_eq!(bench.details(&id).await.state.exit_code, 3);
-    let error = engine.stop_container(&id, None, None).await.expect_err("stopped");
+    let error = engine.tasks.stop_container(&id, None, None).await.expect_err("stopped");
     assert_eq!(error.kind(), ErrorKind::NotModified);
-    let error = engine.kill_container(&id, None).await.expect_err("not running");
+    let error = engine.tasks.kill_container(&id, None).await.expect_err("not running");
     assert_eq!(
         error.to_string(),
         format!("cannot kill container: {id}: container {id} is not running")
     );
-    engine.restart_container(&id, None, Some(0)).await.expect("restarts");
-    engine.kill_container(&id, None).await.expect("kills");
+    engine.tasks.restart_container(&id, None, Some(0)).await.expect("restarts");
+    engine.tasks.kill_container(&id, None).await.expect("kills");
     let state = bench.details(&id).await.state;
     assert_eq!((state.status, state.exit_code), (Status::Exited, 137));
-    let error = engine.remove_container(&id, RemoveContainer::default()).await;
+    let error = engine.containers.remove_container(&id, RemoveContainer::default()).await;
     error.expect("removes");
 }
 
@@ -100,8 +102,8 @@ async fn a_restart_keeps_auto_remove() {
     let bench = Bench::new().await;
     let engine = &bench.engine;
     let id = bench.create(&["sleep", "1000"], |r| r.host.auto_remove = true).await;
-    engine.start_container(&id).await.expect("starts");
-    engine.restart_container(&id, None, Some(0)).await.expect("restarts");
+    engine.tasks.start_container(&id).await.expect("starts");
+    engine.tasks.restart_container(&id, None, Some(0)).await.expect("restarts");
     assert_eq!(bench.details(&id).await.state.status, Status::Running);
 
     // This is what the next engine would read. The journal itself is locked.
@@ -115,8 +117,8 @@ async fn a_restart_keeps_auto_remove() {
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
     assert_eq!(stored["host"]["auto_remove"], true);
 
-    let wait = engine.wait_container(&id, WaitCondition::Removed).await.expect("waits");
-    engine.kill_container(&id, None).await.expect("kills");
+    let wait = engine.tasks.wait_container(&id, WaitCondition::Removed).await.expect("waits");
+    engine.tasks.kill_container(&id, None).await.expect("kills");
     tokio::time::timeout(isopod_testkit::HANG, wait.result()).await.expect("is removed");
 }
 
@@ -127,7 +129,7 @@ async fn exec_sessions_run_beside() {
     let engine = &bench.engine;
     let id =
         bench.create(&["sleep", "1000"], |r| r.config.env = vec!["WHO=container".into()]).await;
-    engine.start_container(&id).await.expect("starts");
+    engine.tasks.start_container(&id).await.expect("starts");
     let request = CreateExec {
         cmd: ["sh", "-c", "read line; echo $line $WHO; id -u; exit 4"].map(str::to_owned).to_vec(),
         user: "web".into(),
@@ -136,35 +138,41 @@ async fn exec_sessions_run_beside() {
         attach_stderr: true,
         ..CreateExec::default()
     };
-    let exec = engine.create_exec(&id, request).await.expect("prepares");
-    let mut attached =
-        engine.start_exec(&exec, StartExec::default()).await.expect("starts").expect("attached");
+    let exec = engine.execs.create_exec(&id, request).await.expect("prepares");
+    let mut attached = engine
+        .execs
+        .start_exec(&exec, StartExec::default())
+        .await
+        .expect("starts")
+        .expect("attached");
     let mut input = attached.input.take().expect("stdin");
     input.write(b"hello\n").await.expect("writes");
     input.close().await.expect("closes");
     let (out, err) = read_all(&mut attached).await;
     assert_eq!((out.as_str(), err.as_str()), ("hello container\n33\n", ""));
-    let details = engine.exec(&exec).await.expect("inspects");
+    let details = engine.execs.inspect(&exec).await.expect("inspects");
     assert_eq!((details.running, details.exit_code), (false, Some(4)));
     let missing = CreateExec { cmd: vec!["nothing".into()], ..CreateExec::default() };
-    let exec = engine.create_exec(&id, missing).await.expect("prepares");
-    let error = engine.start_exec(&exec, StartExec::default()).await.expect_err("no such program");
+    let exec = engine.execs.create_exec(&id, missing).await.expect("prepares");
+    let error =
+        engine.execs.start_exec(&exec, StartExec::default()).await.expect_err("no such program");
     assert_eq!(error.kind(), ErrorKind::CommandNotFound, "{}", error.full_message());
     // The process of the failed exec reports its error before it exits.
-    let mut top = engine.container_top(&id, "").await.expect("top");
+    let mut top = engine.inspector.container_top(&id, "").await.expect("top");
     for pause in isopod_testkit::pauses() {
         if top.processes.len() == 1 {
             break;
         }
         tokio::time::sleep(pause).await;
-        top = engine.container_top(&id, "").await.expect("top");
+        top = engine.inspector.container_top(&id, "").await.expect("top");
     }
     assert_eq!(top.processes.len(), 1);
     engine
+        .containers
         .remove_container(&id, RemoveContainer { force: true, ..RemoveContainer::default() })
         .await
         .expect("removes");
-    assert!(engine.container(&id, false).await.is_err());
+    assert!(engine.inspector.container(&id, false).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,10 +189,10 @@ async fn terminals_have_a_size_and_echo() {
         .await;
     let options =
         AttachContainer { stdin: true, stdout: true, stream: true, ..AttachContainer::default() };
-    let mut attached = engine.attach_container(&id, options).await.expect("attaches");
+    let mut attached = engine.logs.attach_container(&id, options).await.expect("attaches");
     assert!(attached.tty);
-    engine.start_container(&id).await.expect("starts");
-    engine.resize_container(&id, 40, 100).await.expect("resizes");
+    engine.tasks.start_container(&id).await.expect("starts");
+    engine.logs.resize_container(&id, 40, 100).await.expect("resizes");
     attached.input.as_mut().expect("stdin").write(b"word\n").await.expect("writes");
     let (out, _) = read_all(&mut attached).await;
     assert!(out.contains("got word\r\n") && out.contains("tty\r\n"), "{out:?}");
@@ -208,8 +216,8 @@ async fn stdin_flows_in_and_ends() {
         stream: true,
         ..AttachContainer::default()
     };
-    let mut attached = engine.attach_container(&id, options).await.expect("attaches");
-    engine.start_container(&id).await.expect("starts");
+    let mut attached = engine.logs.attach_container(&id, options).await.expect("attaches");
+    engine.tasks.start_container(&id).await.expect("starts");
     let mut input = attached.input.take().expect("stdin");
     let text: String = (0..200_000).map(|n| format!("{n}\n")).collect();
     let sent = text.clone();
@@ -220,7 +228,7 @@ async fn stdin_flows_in_and_ends() {
     let (out, _) = read_all(&mut attached).await;
     writing.await.expect("writes");
     assert!(out == text, "{} of {} bytes came back", out.len(), text.len());
-    let wait = engine.wait_container(&id, WaitCondition::NotRunning).await.expect("waits");
+    let wait = engine.tasks.wait_container(&id, WaitCondition::NotRunning).await.expect("waits");
     assert_eq!(wait.result().await.exit_code, 0);
 }
 
@@ -237,12 +245,16 @@ async fn files_go_in_and_out() {
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     sender.try_send(Ok(bytes.into())).expect("room");
     drop(sender);
-    engine.put_archive(&id, "/tmp", PutArchive::default(), receiver).await.expect("copies in");
-    engine.start_container(&id).await.expect("starts");
+    engine
+        .files
+        .put_archive(&id, "/tmp", PutArchive::default(), receiver)
+        .await
+        .expect("copies in");
+    engine.tasks.start_container(&id).await.expect("starts");
     wait_for_log(&bench, &id, "copied in").await;
-    let stat = engine.stat_path(&id, "/data/new").await.expect("is there");
+    let stat = engine.files.stat_path(&id, "/data/new").await.expect("is there");
     assert_eq!((stat.name.as_str(), stat.size), ("new", 4));
-    let (_, mut stream) = engine.get_archive(&id, "/data").await.expect("copies out");
+    let (_, mut stream) = engine.files.get_archive(&id, "/data").await.expect("copies out");
     let mut bytes = Vec::new();
     while let Some(chunk) = stream.recv().await {
         bytes.extend_from_slice(&chunk.expect("reads"));
@@ -254,11 +266,12 @@ async fn files_go_in_and_out() {
         names.push(String::from_utf8(entry.path).expect("text"));
     }
     assert_eq!(names, ["data/", "data/new", "data/seed"]);
-    let changes = engine.container_changes(&id).await.expect("compares");
+    let changes = engine.files.container_changes(&id).await.expect("compares");
     assert!(changes.iter().any(|change| change.path == "/data/new"), "{changes:?}");
-    let error = engine.stat_path(&id, "/nothing").await.expect_err("missing");
+    let error = engine.files.stat_path(&id, "/nothing").await.expect_err("missing");
     assert_eq!(error.to_string(), format!("Could not find the file /nothing in container {id}"));
     let image = engine
+        .files
         .commit_container(
             &id,
             CommitContainer {
@@ -273,7 +286,7 @@ async fn files_go_in_and_out() {
     let (exit, output) =
         bench.run(&["cat", "/data/new"], |r| r.config.image = "changed".into()).await;
     assert_eq!((exit, output.as_str()), (0, "new\n"));
-    let mut stream = engine.export_container(&id).await.expect("exports");
+    let mut stream = engine.files.export_container(&id).await.expect("exports");
     let mut size = 0;
     while let Some(chunk) = stream.recv().await {
         size += chunk.expect("reads").len();
@@ -304,16 +317,17 @@ async fn volumes_are_filled_kept_and_pruned() {
             r.host.binds = vec!["named:/data".into()];
         })
         .await;
-    assert_eq!(engine.volumes(&Default::default()).await.expect("lists").0.len(), 2);
+    assert_eq!(engine.volumes.list(&Default::default()).await.expect("lists").0.len(), 2);
     let error = engine.remove_volume("named", false).await.expect_err("in use");
     assert_eq!(error.to_string(), format!("remove named: volume is in use - [{id}]"));
     engine
+        .containers
         .remove_container(&id, RemoveContainer { volumes: true, ..RemoveContainer::default() })
         .await
         .expect("removes");
-    assert_eq!(engine.volumes(&Default::default()).await.expect("lists").0.len(), 1);
+    assert_eq!(engine.volumes.list(&Default::default()).await.expect("lists").0.len(), 1);
     engine.remove_volume("named", false).await.expect("removes");
-    assert!(engine.volume("named").await.is_err());
+    assert!(engine.volumes.inspect("named").await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -362,7 +376,7 @@ async fn lists_events_logs_and_updates() {
     skip_unless_possible!("lists_events_logs_and_updates");
     let bench = Bench::new().await;
     let engine = &bench.engine;
-    let mut events = engine.events(SubscribeEvents::default()).await.expect("subscribes");
+    let mut events = engine.events.subscribe(SubscribeEvents::default()).await.expect("subscribes");
     let id = bench
         .create(
             &["sh", "-c", "for i in $(seq 1 20); do echo line $i; done; echo err >&2; exit 2"],
@@ -372,8 +386,8 @@ async fn lists_events_logs_and_updates() {
             },
         )
         .await;
-    let wait = engine.wait_container(&id, WaitCondition::NextExit).await.expect("waits");
-    engine.start_container(&id).await.expect("starts");
+    let wait = engine.tasks.wait_container(&id, WaitCondition::NextExit).await.expect("waits");
+    engine.tasks.start_container(&id).await.expect("starts");
     assert_eq!(wait.result().await.exit_code, 2);
     let mut actions = Vec::new();
     while actions.last().map(String::as_str) != Some("die") {
@@ -390,7 +404,7 @@ async fn lists_events_logs_and_updates() {
     }
     assert_eq!(actions, ["create", "start", "die"]);
     let read = ReadLogs { stdout: true, tail: Some(3), ..ReadLogs::default() };
-    let mut log = engine.container_logs(&id, read).await.expect("reads");
+    let mut log = engine.logs.container_logs(&id, read).await.expect("reads");
     let mut lines = Vec::new();
     while let Some(line) = log.lines.recv().await {
         lines.push(String::from_utf8_lossy(&line.expect("a line").data).into_owned());
@@ -401,6 +415,7 @@ async fn lists_events_logs_and_updates() {
         ("exited".into(), vec!["2".into()]),
     ]);
     let list = engine
+        .inspector
         .containers(ListContainers { filters, ..ListContainers::default() })
         .await
         .expect("lists");
@@ -409,8 +424,8 @@ async fn lists_events_logs_and_updates() {
         restart_policy: Some(RestartPolicy::OnFailure { max_retries: 2 }),
         ..UpdateContainer::default()
     };
-    engine.update_container(&id, update).await.expect("updates");
-    engine.start_container(&id).await.expect("starts again");
+    engine.containers.update_container(&id, update).await.expect("updates");
+    engine.tasks.start_container(&id).await.expect("starts again");
     for pause in isopod_testkit::pauses() {
         let state = bench.details(&id).await.state;
         if state.status == Status::Exited && state.restart_count == 2 {
@@ -432,9 +447,11 @@ async fn many_start_at_once_and_remove_themselves() {
             let exit = format!("exit {number}");
             let mut request = request(&["sh", "-c", &exit]);
             request.host.auto_remove = true;
-            let id = engine.create_container(request).await.expect("creates").id;
-            let wait = engine.wait_container(&id, WaitCondition::Removed).await.expect("waits");
-            engine.start_container(&id).await.expect("starts");
+            let id =
+                engine.creator.create(request, CreateOptions::default()).await.expect("creates").id;
+            let wait =
+                engine.tasks.wait_container(&id, WaitCondition::Removed).await.expect("waits");
+            engine.tasks.start_container(&id).await.expect("starts");
             let result =
                 tokio::time::timeout(isopod_testkit::HANG, wait.result()).await.expect("in time");
             (number, result)
@@ -445,14 +462,14 @@ async fn many_start_at_once_and_remove_themselves() {
         assert_eq!((result.exit_code, result.error), (number, None));
     }
     let all = ListContainers { all: true, ..ListContainers::default() };
-    assert!(bench.engine.containers(all).await.expect("lists").is_empty());
+    assert!(bench.engine.inspector.containers(all).await.expect("lists").is_empty());
     bench.assert_nothing_left();
 }
 
 pub(crate) async fn wait_for_log(bench: &Bench, id: &str, text: &str) {
     for pause in isopod_testkit::pauses() {
         let read = ReadLogs { stdout: true, stderr: true, ..ReadLogs::default() };
-        let mut log = bench.engine.container_logs(id, read).await.expect("reads");
+        let mut log = bench.engine.logs.container_logs(id, read).await.expect("reads");
         while let Some(line) = log.lines.recv().await {
             if String::from_utf8_lossy(&line.expect("a line").data).contains(text) {
                 return;
@@ -468,7 +485,7 @@ async fn many_exec_sessions_at_once_keep_their_output_and_codes() {
     skip_unless_possible!("many_exec_sessions_at_once_keep_their_output_and_codes");
     let bench = Bench::new().await;
     let id = bench.create(&["sleep", "1000"], |_| {}).await;
-    bench.engine.start_container(&id).await.expect("starts");
+    bench.engine.tasks.start_container(&id).await.expect("starts");
     let mut sessions = Vec::new();
     for number in 0..40 {
         let engine = std::sync::Arc::clone(&bench.engine);
@@ -481,13 +498,13 @@ async fn many_exec_sessions_at_once_keep_their_output_and_codes() {
                 attach_stderr: true,
                 ..CreateExec::default()
             };
-            let exec = engine.create_exec(&id, request).await.expect("prepares");
-            let started = engine.start_exec(&exec, StartExec::default()).await;
+            let exec = engine.execs.create_exec(&id, request).await.expect("prepares");
+            let started = engine.execs.start_exec(&exec, StartExec::default()).await;
             let mut attached = started
                 .unwrap_or_else(|error| panic!("session {number}: {}", error.full_message()))
                 .expect("attached");
             let (out, err) = read_all(&mut attached).await;
-            let details = engine.exec(&exec).await.expect("inspects");
+            let details = engine.execs.inspect(&exec).await.expect("inspects");
             (number, out, err, details.exit_code)
         }));
     }
@@ -497,7 +514,7 @@ async fn many_exec_sessions_at_once_keep_their_output_and_codes() {
         assert_eq!(exit_code, Some(number));
     }
     let options = RemoveContainer { force: true, ..RemoveContainer::default() };
-    bench.engine.remove_container(&id, options).await.expect("removes");
+    bench.engine.containers.remove_container(&id, options).await.expect("removes");
     bench.assert_nothing_left();
 }
 
@@ -518,18 +535,18 @@ async fn health_is_checked() {
             });
         })
         .await;
-    bench.engine.start_container(&id).await.expect("starts");
+    bench.engine.tasks.start_container(&id).await.expect("starts");
     wait_for_health(&bench, &id, isopod_engine::HealthStatus::Unhealthy).await;
     let touch = CreateExec {
         cmd: ["touch", "/tmp/well"].map(str::to_owned).to_vec(),
         ..CreateExec::default()
     };
-    let exec = bench.engine.create_exec(&id, touch).await.expect("prepares");
+    let exec = bench.engine.execs.create_exec(&id, touch).await.expect("prepares");
     let detached = StartExec { detach: true, ..StartExec::default() };
-    bench.engine.start_exec(&exec, detached).await.expect("starts");
+    bench.engine.execs.start_exec(&exec, detached).await.expect("starts");
     wait_for_health(&bench, &id, isopod_engine::HealthStatus::Healthy).await;
     let options = RemoveContainer { force: true, ..RemoveContainer::default() };
-    bench.engine.remove_container(&id, options).await.expect("removes");
+    bench.engine.containers.remove_container(&id, options).await.expect("removes");
 }
 
 async fn wait_for_health(bench: &Bench, id: &str, expected: isopod_engine::HealthStatus) {
@@ -548,17 +565,17 @@ async fn stdin_of_a_detached_container_stays_open() {
     skip_unless_possible!("stdin_of_a_detached_container_stays_open");
     let bench = Bench::new().await;
     let id = bench.create(&["cat"], |r| r.config.open_stdin = true).await;
-    bench.engine.start_container(&id).await.expect("starts");
+    bench.engine.tasks.start_container(&id).await.expect("starts");
     for word in ["one\n", "two\n"] {
         let options = AttachContainer { stdin: true, stream: true, ..AttachContainer::default() };
-        let attached = bench.engine.attach_container(&id, options).await.expect("attaches");
+        let attached = bench.engine.logs.attach_container(&id, options).await.expect("attaches");
         let mut input = attached.input.expect("stdin");
         input.write(word.as_bytes()).await.expect("writes");
         input.close().await.expect("leaves it open");
         wait_for_log(&bench, &id, word.trim()).await;
     }
     assert_eq!(bench.details(&id).await.state.status, Status::Running);
-    bench.engine.kill_container(&id, None).await.expect("kills");
+    bench.engine.tasks.kill_container(&id, None).await.expect("kills");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -577,11 +594,17 @@ async fn containers_that_join_each_others_network_can_be_inspected() {
 
     for name in ["one", "two", "third"] {
         assert_eq!(bench.details(name).await.config.hostname.len(), 12, "{name}");
-        assert!(bench.engine.start_container(name).await.is_err(), "{name}");
+        assert!(bench.engine.tasks.start_container(name).await.is_err(), "{name}");
 
         let mut linking = request(&["true"]);
         linking.host.links.push(name.into());
-        let error = bench.engine.create_container(linking).await.unwrap_err().to_string();
+        let error = bench
+            .engine
+            .creator
+            .create(linking, CreateOptions::default())
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("lead in a circle"), "{error}");
     }
 }

@@ -2,7 +2,8 @@
 //! itself, told what to do line by line, that can be killed.
 
 use isopod_engine::{
-    Config, CreateContainer, Engine, NetworkMode, PullImage, RemoveContainer, WaitCondition,
+    Config, CreateContainer, CreateOptions, Engine, NetworkMode, OpenOptions, PullImage,
+    RemoveContainer, WaitCondition,
 };
 use std::ffi::OsString;
 use std::io::{BufRead, Write};
@@ -31,7 +32,8 @@ fn engine(directory: &Path, cgroup_parent: &str) -> i32 {
     let mut config = Config::in_directories(directory.join("data"), directory.join("exec"));
     config.cgroup_parent = cgroup_parent.to_owned();
     config.default_network = NetworkMode::None;
-    let engine = runtime.block_on(Engine::open(config)).expect("the engine opens");
+    let engine =
+        runtime.block_on(Engine::open(config, OpenOptions::default())).expect("the engine opens");
     let mut out = std::io::stdout();
     writeln!(out, "ready").expect("writes");
     for line in std::io::stdin().lock().lines() {
@@ -62,7 +64,7 @@ async fn obey(engine: &Arc<Engine>, line: &str) -> isopod_engine::Result<String>
             let log = [("max-size", "5m"), ("max-file", "1000"), ("compress", "true")];
             request.host.log.options =
                 log.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-            engine.create_container(request).await.map(|created| created.id)
+            engine.creator.create(request, CreateOptions::default()).await.map(|created| created.id)
         }
         // temporary NAME SCRIPT: one that removes itself.
         "temporary" => {
@@ -72,32 +74,32 @@ async fn obey(engine: &Arc<Engine>, line: &str) -> isopod_engine::Result<String>
             request.config.image = "box".into();
             request.config.cmd = Some(["sh", "-c", script].map(str::to_owned).to_vec());
             request.host.auto_remove = true;
-            engine.create_container(request).await.map(|created| created.id)
+            engine.creator.create(request, CreateOptions::default()).await.map(|created| created.id)
         }
-        "start" => engine.start_container(rest).await.map(|()| "started".into()),
+        "start" => engine.tasks.start_container(rest).await.map(|()| "started".into()),
         "wait" => {
-            let wait = engine.wait_container(rest, WaitCondition::NotRunning).await?;
+            let wait = engine.tasks.wait_container(rest, WaitCondition::NotRunning).await?;
             Ok(wait.result().await.exit_code.to_string())
         }
-        "kill" => engine.kill_container(rest, None).await.map(|()| "killed".into()),
+        "kill" => engine.tasks.kill_container(rest, None).await.map(|()| "killed".into()),
         "state" => {
-            let details = engine.container(rest, false).await?;
+            let details = engine.inspector.container(rest, false).await?;
             let state = details.state;
             Ok(format!("{} {} {}", state.status.as_str(), state.exit_code, state.pid))
         }
         "remove" => {
             let options = RemoveContainer { force: true, volumes: true };
-            engine.remove_container(rest, options).await.map(|()| "removed".into())
+            engine.containers.remove_container(rest, options).await.map(|()| "removed".into())
         }
         "pull" => {
             let request = PullImage { reference: rest.to_owned(), ..PullImage::default() };
-            let mut steps = engine.pull_image(request).await?;
+            let mut steps = engine.images.pull_image(request).await?;
             while let Some(step) = steps.recv().await {
                 step?;
             }
             Ok("pulled".into())
         }
-        "log" => Ok(engine.container(rest, false).await?.log_path.display().to_string()),
+        "log" => Ok(engine.inspector.container(rest, false).await?.log_path.display().to_string()),
         other => panic!("unknown word {other}"),
     }
 }

@@ -91,7 +91,7 @@ fn check(test: impl AsyncFnOnce(&Bench, &Plugin) + Send + 'static) {
 
 async fn create(engine: &Engine, name: &str, driver: &str) -> isopod_engine::Result<Volume> {
     let request = CreateVolume { name: name.into(), driver: driver.into(), ..<_>::default() };
-    engine.create_volume(request).await
+    engine.volumes.create_volume(request).await
 }
 
 /// Tests whether the engine holds the name for the plugin. If not, a local volume takes it.
@@ -170,7 +170,7 @@ fn a_volume_that_only_the_plugin_knows_gets_no_empty_namesake() {
         assert_eq!(create(engine, "adopted", "").await.unwrap().driver, DRIVER);
         let options = [("from".to_owned(), "adopted".to_owned())].into();
         let copy = CreateVolume { name: "copy".into(), options, ..<_>::default() };
-        let error = engine.create_volume(copy).await.unwrap_err();
+        let error = engine.volumes.create_volume(copy).await.unwrap_err();
         assert!(error.to_string().contains("cannot be copied"), "{error}");
 
         engine.remove_volume("removed", false).await.unwrap();
@@ -190,17 +190,17 @@ fn a_container_that_a_plugin_keeps_from_going_keeps_its_local_volumes() {
             ..Mount::default()
         });
         let container = bench.create(&["true"], |it| it.host.mounts.extend(mounts)).await;
-        let (mut local, _) = engine.volumes(&Filters::default()).await.unwrap();
+        let (mut local, _) = engine.volumes.list(&Filters::default()).await.unwrap();
         local.retain(|volume| !volume.is_of_plugin());
         let local_count = || local.iter().filter(|volume| volume.mountpoint.exists()).count();
         let with_volumes = || RemoveContainer { volumes: true, ..RemoveContainer::default() };
 
         plugin.set_failing(true);
-        engine.remove_container(&container, with_volumes()).await.unwrap_err();
+        engine.containers.remove_container(&container, with_volumes()).await.unwrap_err();
         assert_eq!((local_count(), plugin.volumes().len()), (2, 1));
 
         plugin.set_failing(false);
-        engine.remove_container(&container, with_volumes()).await.unwrap();
+        engine.containers.remove_container(&container, with_volumes()).await.unwrap();
         assert_eq!((local_count(), plugin.volumes().len()), (0, 0));
     });
 }

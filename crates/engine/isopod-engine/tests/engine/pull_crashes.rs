@@ -40,7 +40,7 @@ async fn an_engine_that_dies_anywhere_in_a_pull_leaks_nothing_and_pulls_again() 
         (0..5_000u32).map(|n| format!("{:x}", n.wrapping_mul(2_654_435_761))).collect();
     let id = source.import("app:1", &text).await;
     let name = registry.name("team/app:1");
-    source.engine.tag_image("app:1", &name).await.unwrap();
+    source.engine.images.tag_image("app:1", &name).await.unwrap();
     source.push(&name).await.unwrap();
     for point in POINTS {
         let directory = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_engine::{
-    CommitContainer, CreateVolume, Engine, Filters, Mount, MountKind, RemoveContainer,
+    CommitContainer, CreateVolume, Engine, Filters, Mount, MountKind, OpenOptions, RemoveContainer,
 };
 
 use crate::bench::{Bench, config, skip_unless_possible};
@@ -20,7 +20,7 @@ fn filters(pairs: &[(&str, &str)]) -> Filters {
 async fn volume(engine: &Engine, name: &str, label: &str) -> String {
     let labels = BTreeMap::from([(label.to_owned(), String::new())]);
     let request = CreateVolume { name: name.into(), labels, ..CreateVolume::default() };
-    let volume = engine.create_volume(request).await.unwrap();
+    let volume = engine.volumes.create_volume(request).await.unwrap();
     fs::write(volume.mountpoint.join("rows"), "rows").unwrap();
     volume.name
 }
@@ -28,18 +28,18 @@ async fn volume(engine: &Engine, name: &str, label: &str) -> String {
 /// Opens an engine again. The background jobs of the dropped one may hold its locks a little longer.
 async fn reopen(root: &Path) -> Arc<Engine> {
     for _ in 0..2400 {
-        if let Ok(engine) = Engine::open(config(root)).await {
+        if let Ok(engine) = Engine::open(config(root), OpenOptions::default()).await {
             return engine;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    Engine::open(config(root)).await.unwrap()
+    Engine::open(config(root), OpenOptions::default()).await.unwrap()
 }
 
 async fn existing(engine: &Engine, images: &[&'static str]) -> Vec<&'static str> {
     let mut found = Vec::new();
     for &name in images {
-        found.extend(engine.image(name, None).await.is_ok().then_some(name));
+        found.extend(engine.images.inspect(name, None).await.is_ok().then_some(name));
     }
     found
 }
@@ -84,11 +84,11 @@ async fn force_excuses_only_a_missing_volume() {
     assert!(engine.remove_volume("absent", true).await.is_ok());
     assert!(engine.remove_volume("data", true).await.is_err());
 
-    engine.remove_container(&user, RemoveContainer::default()).await.unwrap();
+    engine.containers.remove_container(&user, RemoveContainer::default()).await.unwrap();
     engine.remove_volume("data", true).await.unwrap();
     assert!(!bench.dir.path().join("data/volumes/data").exists());
     bench.assert_nothing_left();
-    assert!(engine.images_store().snapshots().stat(&user).unwrap().is_none());
+    assert!(engine.images.store().snapshots().stat(&user).unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,13 +100,13 @@ async fn pruning_keeps_the_images_and_tags_that_containers_name() {
     for name in ["by-id", "mounted", "labelled", "unused"] {
         let changes = vec![format!("LABEL name={name}")];
         let commit = CommitContainer { reference: name.into(), changes, ..<_>::default() };
-        engine.commit_container(&container, commit).await.unwrap();
+        engine.files.commit_container(&container, commit).await.unwrap();
     }
     for (name, tag) in [("box", "box:2"), ("by-id", "by-id:2"), ("mounted", "mounted:x")] {
-        engine.tag_image(name, tag).await.unwrap();
+        engine.images.tag_image(name, tag).await.unwrap();
     }
 
-    let id = engine.image("by-id", None).await.unwrap().summary.id;
+    let id = engine.images.inspect("by-id", None).await.unwrap().summary.id;
     bench.create(&["true"], |it| it.config.image = id.clone()).await;
     let mount = Mount {
         kind: MountKind::Image,
@@ -138,7 +138,7 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
         volume(&bench.engine, name, "keep").await;
     }
     let orphan = "0".repeat(64);
-    let store = bench.engine.images_store();
+    let store = bench.engine.images.store();
     let image = store.list().unwrap().remove(0);
     store.prepare(&orphan, &image).unwrap();
     let dir = bench.dir.clone();
@@ -176,7 +176,7 @@ async fn a_start_clears_what_a_crash_left_and_nothing_else() {
     for name in ["moved", "whole"] {
         assert_eq!(fs::read(volumes.join(name).join("_data/rows")).unwrap(), b"rows");
     }
-    let snapshots = engine.images_store().snapshots();
+    let snapshots = engine.images.store().snapshots();
     assert!(snapshots.stat(&container).unwrap().is_some());
     assert!(snapshots.stat(&orphan).unwrap().is_none());
 }
@@ -192,11 +192,12 @@ async fn a_container_that_removes_itself_takes_its_anonymous_volume() {
     };
     let id = bench.create(&["true"], change).await;
 
-    let wait = engine.wait_container(&id, isopod_engine::WaitCondition::Removed).await.unwrap();
-    engine.start_container(&id).await.unwrap();
+    let wait =
+        engine.tasks.wait_container(&id, isopod_engine::WaitCondition::Removed).await.unwrap();
+    engine.tasks.start_container(&id).await.unwrap();
     wait.result().await;
 
-    let (mut left, _) = engine.volumes(&Filters::default()).await.unwrap();
+    let (mut left, _) = engine.volumes.list(&Filters::default()).await.unwrap();
     left.retain(|volume| !volume.is_of_plugin());
     assert_eq!(Vec::from_iter(left.iter().map(|volume| &volume.name)), ["named"]);
 }
@@ -206,7 +207,7 @@ async fn a_start_takes_only_the_snapshots_of_unrecorded_containers() {
     skip_unless_possible!("a_start_takes_only_the_snapshots_of_unrecorded_containers");
     let bench = Bench::new().await;
     let [view, committed] = ["1", "2"].map(|digit| digit.repeat(64));
-    let snapshots = bench.engine.images_store().snapshots();
+    let snapshots = bench.engine.images.store().snapshots();
     snapshots.view(&view, None).unwrap();
     snapshots.prepare("layer", None).unwrap();
     snapshots.commit(&committed, "layer").unwrap();
@@ -216,7 +217,7 @@ async fn a_start_takes_only_the_snapshots_of_unrecorded_containers() {
     drop(bench);
 
     let engine = reopen(dir.path()).await;
-    let exists = |key: &str| engine.images_store().snapshots().stat(key).unwrap().is_some();
+    let exists = |key: &str| engine.images.store().snapshots().stat(key).unwrap().is_some();
     assert_eq!([&view, &committed, "of-another-user"].map(exists), [false, true, true]);
 }
 
@@ -224,11 +225,11 @@ async fn a_start_takes_only_the_snapshots_of_unrecorded_containers() {
 async fn pruning_keeps_the_digest_by_which_a_container_names_its_image() {
     skip_unless_possible!("pruning_keeps_the_digest_by_which_a_container_names_its_image");
     let bench = Bench::new().await;
-    let store = bench.engine.images_store();
+    let store = bench.engine.images.store();
     let image = store.list().unwrap().remove(0);
     let pinned = format!("docker.io/library/box@{}", image.target.digest);
     store.tag(image.id.hex(), &pinned).unwrap();
-    bench.engine.tag_image("box", "other").await.unwrap();
+    bench.engine.images.tag_image("box", "other").await.unwrap();
     bench.create(&["true"], |it| it.config.image = pinned.clone()).await;
     bench.create(&["true"], |it| it.config.image = "other".into()).await;
 
@@ -240,10 +241,10 @@ async fn pruning_keeps_the_digest_by_which_a_container_names_its_image() {
 async fn a_digest_finds_an_image_only_under_its_own_name() {
     skip_unless_possible!("a_digest_finds_an_image_only_under_its_own_name");
     let bench = Bench::new().await;
-    let digest = bench.engine.images_store().list().unwrap().remove(0).target.digest;
+    let digest = bench.engine.images.store().list().unwrap().remove(0).target.digest;
 
     for (name, is_found) in [("box", true), ("box:other-tag", true), ("other", false)] {
-        let found = bench.engine.image(&format!("{name}@{digest}"), None).await;
+        let found = bench.engine.images.inspect(&format!("{name}@{digest}"), None).await;
         assert_eq!(found.is_ok(), is_found, "{name}");
     }
 }

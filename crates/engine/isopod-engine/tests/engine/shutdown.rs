@@ -1,6 +1,6 @@
 //! Pods' containers while the host shuts down.
 
-use isopod_engine::PodMember;
+use isopod_engine::{CreateOptions, PodMember};
 
 use crate::bench::{Bench, request, skip_unless_possible};
 
@@ -23,10 +23,16 @@ async fn a_pod_gets_its_hook_and_its_grace_period() {
         ("io.kubernetes.container.preStopHandler".to_owned(), hook.to_owned()),
     ];
     let member = PodMember { annotations: annotations.into(), ..PodMember::default() };
-    let id = bench.engine.create_pod_container(create, member).await.unwrap();
-    bench.engine.start_container(&id).await.unwrap();
+    let id = bench
+        .engine
+        .creator
+        .create(create, CreateOptions { pod: Some(member), ..CreateOptions::default() })
+        .await
+        .unwrap()
+        .id;
+    bench.engine.tasks.start_container(&id).await.unwrap();
     isopod_testkit::Limited::seconds(120).until("the start", || !log().is_empty()).unwrap();
 
-    bench.engine.stop_containers_for_shutdown().await;
+    bench.engine.tasks.stop_containers_for_shutdown().await;
     assert_eq!(log(), "start\nhook\nclean\n");
 }

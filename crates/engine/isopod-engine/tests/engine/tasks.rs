@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use isopod_engine::{Error, ErrorKind, Filters, OverlayDriver, OverlayLink, PodMember, Status};
+use isopod_engine::{
+    CreateOptions, Error, ErrorKind, Filters, OverlayDriver, OverlayLink, PodMember, Status,
+};
 use isopod_network::Namespace;
 
 use crate::bench::{Bench, request, skip_unless_possible};
@@ -33,16 +35,21 @@ async fn a_prune_keeps_a_task_until_its_sandbox_is_stopped() {
     let bench = Bench::new().await;
     let engine = &bench.engine;
     let sandboxes = Arc::new(Sandboxes::default());
-    engine.set_overlay_driver(Arc::<Sandboxes>::downgrade(&sandboxes));
+    engine.networks.set_overlay_driver(Arc::<Sandboxes>::downgrade(&sandboxes));
 
     let member = PodMember { is_task: true, ..PodMember::default() };
-    let id = engine.create_pod_container(request(&["true"]), member).await.unwrap();
-    engine.start_container(&id).await.unwrap();
-    let has_exited = || engine.pod_container(&id).unwrap().state.status == Status::Exited;
+    let id = engine
+        .creator
+        .create(request(&["true"]), CreateOptions { pod: Some(member), ..CreateOptions::default() })
+        .await
+        .unwrap()
+        .id;
+    engine.tasks.start_container(&id).await.unwrap();
+    let has_exited = || engine.inspector.pod_container(&id).unwrap().state.status == Status::Exited;
     isopod_testkit::Limited::seconds(120).until("the exit", has_exited).unwrap();
 
     let all = Filters::default();
-    assert!(engine.prune_containers(&all, None).await.unwrap().removed.is_empty());
+    assert!(engine.containers.prune_containers(&all, None).await.unwrap().removed.is_empty());
     sandboxes.are_stopped.store(true, Ordering::SeqCst);
-    assert_eq!(engine.prune_containers(&all, None).await.unwrap().removed, [id]);
+    assert_eq!(engine.containers.prune_containers(&all, None).await.unwrap().removed, [id]);
 }

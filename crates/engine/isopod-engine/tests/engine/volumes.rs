@@ -2,13 +2,15 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use isopod_engine::{CreateContainer, CreateVolume, Filters, Mount, MountKind, RemoveContainer};
+use isopod_engine::{
+    CreateContainer, CreateOptions, CreateVolume, Filters, Mount, MountKind, RemoveContainer,
+};
 
 use crate::bench::{Bench, request, skip_unless_possible};
 
 async fn remove(bench: &Bench, id: &str, volumes: bool) {
     let options = RemoveContainer { volumes, ..RemoveContainer::default() };
-    bench.engine.remove_container(id, options).await.unwrap();
+    bench.engine.containers.remove_container(id, options).await.unwrap();
 }
 
 fn by_bind(request: &mut CreateContainer, volume: &str, _: &str) {
@@ -53,18 +55,21 @@ async fn a_volume_goes_only_with_a_container_that_never_named_it() {
         for attach in chain {
             let next = bench.create(&["true"], |it| attach(it, &volume, &last)).await;
             remove(&bench, &last, true).await;
-            assert!(bench.engine.volume(&volume).await.is_ok(), "{case}: removed while in use");
+            assert!(
+                bench.engine.volumes.inspect(&volume).await.is_ok(),
+                "{case}: removed while in use"
+            );
             last = next;
         }
 
         remove(&bench, &last, true).await;
-        assert_eq!(bench.engine.volume(&volume).await.is_ok(), is_kept, "{case}");
+        assert_eq!(bench.engine.volumes.inspect(&volume).await.is_ok(), is_kept, "{case}");
     }
 
-    let unnamed = bench.engine.create_volume(CreateVolume::default()).await.unwrap().name;
+    let unnamed = bench.engine.volumes.create_volume(CreateVolume::default()).await.unwrap().name;
     let user = bench.create(&["true"], |it| by_bind(it, &unnamed, "")).await;
     remove(&bench, &user, true).await;
-    assert!(bench.engine.volume(&unnamed).await.is_ok());
+    assert!(bench.engine.volumes.inspect(&unnamed).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,9 +84,10 @@ async fn no_container_inherits_a_volume_that_is_being_removed() {
         by_container(&mut heir, &volume, &owner);
 
         let removal = remove(&bench, &owner, true);
-        let ((), created) = tokio::join!(removal, bench.engine.create_container(heir));
+        let ((), created) =
+            tokio::join!(removal, bench.engine.creator.create(heir, CreateOptions::default()));
         if created.is_ok() {
-            bench.engine.volume(&volume).await.unwrap();
+            bench.engine.volumes.inspect(&volume).await.unwrap();
         }
     }
 }
@@ -97,11 +103,17 @@ async fn a_failed_creation_leaves_no_anonymous_volume() {
     let source = bench.dir.path().join("missing").to_string_lossy().into_owned();
     let target = "/c".to_owned();
     request.host.mounts.push(Mount { kind: MountKind::Bind, source, target, ..Mount::default() });
-    let error = bench.engine.create_container(request).await.unwrap_err().to_string();
+    let error = bench
+        .engine
+        .creator
+        .create(request, CreateOptions::default())
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("bind source path does not exist"), "{error}");
 
     bench.engine.remove_volume("named", false).await.unwrap();
-    let (left, _) = bench.engine.volumes(&Filters::default()).await.unwrap();
+    let (left, _) = bench.engine.volumes.list(&Filters::default()).await.unwrap();
     assert!(left.iter().all(|volume| volume.driver != "local"), "{left:?}");
 }
 
@@ -114,9 +126,9 @@ async fn a_volume_is_in_use_while_its_container_is_created() {
     by_bind(&mut request, "named", "");
 
     // Advance the creation step by step, and suspend it once the volume exists.
-    let mut creation = Box::pin(engine.create_container(request));
+    let mut creation = Box::pin(engine.creator.create(request, CreateOptions::default()));
     let mut created = None;
-    while created.is_none() && engine.volume("named").await.is_err() {
+    while created.is_none() && engine.volumes.inspect("named").await.is_err() {
         tokio::task::yield_now().await;
         created = tokio::select! {
             biased;
@@ -147,10 +159,11 @@ async fn a_sized_volume_has_its_space_or_is_not_created() {
         ..CreateVolume::default()
     };
 
-    let refusal = bench.engine.create_volume(sized("900t")).await.unwrap_err().full_message();
+    let refusal =
+        bench.engine.volumes.create_volume(sized("900t")).await.unwrap_err().full_message();
     assert!(refusal.contains("cannot reserve"), "{refusal}");
 
-    let volume = bench.engine.create_volume(sized("16m")).await.unwrap();
+    let volume = bench.engine.volumes.create_volume(sized("16m")).await.unwrap();
     let image = volume.mountpoint.with_file_name("disk.img").metadata().unwrap();
     bench.engine.remove_volume("sized", false).await.unwrap();
     assert!(image.blocks() * 512 >= 16 << 20, "{} blocks", image.blocks());
@@ -176,6 +189,6 @@ async fn pruning_keeps_the_only_copy_of_an_image_that_a_cluster_needs() {
     ] {
         std::fs::write(directory.join("cluster.json"), &content).unwrap();
         bench.engine.prune_images(&all).await.unwrap();
-        assert_eq!(bench.engine.image("box", None).await.is_ok(), is_kept, "{content}");
+        assert_eq!(bench.engine.images.inspect("box", None).await.is_ok(), is_kept, "{content}");
     }
 }
