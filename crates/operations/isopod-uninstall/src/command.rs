@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::human_size;
 use isopod_client::ServiceManager;
 use isopod_command::output::stdout;
-use isopod_command::{Command, Flag, Operands, Parsed, boolean, list, text};
+use isopod_command::{Command, Flag, Parsed, boolean, list, text};
 
 use crate::data::{self, Folder};
 use crate::installation::{Installation, Selection};
@@ -31,7 +31,6 @@ const FLAGS: &[Flag] = &[
 
 pub(crate) static COMMAND: Command<(), Result<()>> = Command {
     names: &["uninstall"],
-    usage: "[OPTIONS]",
     summary: "Stop everything and undo the changes to this host",
     details: "Stops the engine, the cluster and all containers as a shutdown would. Removes their \
               mounts, interfaces, firewall rules and cgroups, and then the package. The data is \
@@ -42,7 +41,6 @@ pub(crate) static COMMAND: Command<(), Result<()>> = Command {
         ("uninstall --purge --keep-program", "Start again from nothing"),
     ],
     flags: &[FLAGS],
-    operands: Operands::None,
     run: |(), flags| run(&flags),
     ..Command::DEFAULT
 };

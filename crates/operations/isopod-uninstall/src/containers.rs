@@ -100,7 +100,7 @@ fn stop_gracefully(order: Order) -> Result<()> {
         let engine = Engine::open_for_shutdown(config).await?;
         // The pods' name service answers while their containers end.
         let pods = Pods::open(Arc::clone(&engine))?;
-        engine.stop_containers_for_shutdown().await;
+        engine.tasks.stop_containers_for_shutdown().await;
 
         let stop = move || pods.list().iter().try_for_each(|sandbox| pods.stop(&sandbox.id));
         tokio::task::spawn_blocking(stop).await??;

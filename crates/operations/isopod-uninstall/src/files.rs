@@ -8,12 +8,23 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::files::FileError;
 
-/// Lists a directory in order. One that is missing or unreadable is empty.
-pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+/// Lists a directory in order. One that is missing is empty.
+pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let read = || -> io::Result<Vec<PathBuf>> {
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+    };
+    let mut paths = match read() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(FileError::at("list", directory))?,
+    };
     paths.sort();
-    paths
+    Ok(paths)
+}
+
+/// Like [`list`], for a search in places that may vanish or belong to others, such as `/proc`. An
+/// unreadable directory is empty, so no refusal and no question may depend on this.
+pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
+    list(directory).unwrap_or_default()
 }
 
 /// Makes a path absolute, and resolves the links in as much of it as exists.
@@ -53,7 +64,7 @@ pub(crate) fn remove(path: &Path, mount_points: &[PathBuf]) -> Result<(), FileEr
         return Ok(());
     }
     if mount_points.iter().any(|point| point.starts_with(path)) {
-        return entries(path).iter().try_for_each(|entry| remove(entry, mount_points));
+        return list(path)?.iter().try_for_each(|entry| remove(entry, mount_points));
     }
 
     // `remove_dir_all` unlinks a symbolic link, and does not follow one that appears meanwhile.
@@ -71,6 +82,17 @@ pub(crate) fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unreadable_directory_is_not_an_empty_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("data");
+        assert!(list(&path).unwrap().is_empty());
+
+        // Unlike a directory's mode, a loop of links stops root too.
+        std::os::unix::fs::symlink("data", &path).unwrap();
+        assert!(list(&path).is_err());
+    }
 
     #[test]
     fn links_and_mounts_lead_nowhere() {

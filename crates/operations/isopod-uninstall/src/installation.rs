@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::cluster::{self, Cluster};
-use crate::files::{entries, resolve};
+use crate::files::{list, resolve};
 use crate::processes::Process;
 
 pub(crate) const ENGINE_LOCK: &str = "engine.lock";
@@ -242,7 +242,7 @@ fn find_exec_root(data_root: &Path, configured: PathBuf, processes: &[Process]) 
 
 /// Reads a copy of the journal, which a running engine has locked and a dry run must not repair.
 fn read_pod_records(data_root: &Path) -> Result<PodRecords> {
-    let files = entries(&data_root.join("journal"));
+    let files = list(&data_root.join("journal"))?;
     let has_journal = files.iter().any(|file| file.ends_with("lock"));
     if !has_journal {
         return Ok(PodRecords::default());
