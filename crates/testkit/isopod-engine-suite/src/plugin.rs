@@ -4,11 +4,12 @@
 //! A volume with the option `refuse` is refused with that option's text.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use isopod_testkit::mock::Request;
 use serde_json::{Value, json};
 
 /// Runs the plugin until it is ended; `args` are those behind its name.
@@ -27,21 +28,9 @@ pub(crate) fn main(args: Vec<std::ffi::OsString>) -> Result<()> {
 
 fn serve(stream: UnixStream, directory: &Path) -> Result<()> {
     let mut reader = BufReader::new(stream);
-    let mut line = String::new();
-    reader.read_line(&mut line)?;
-    let method = line.split(' ').nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
-    let mut length = 0;
-    loop {
-        line.clear();
-        reader.read_line(&mut line)?;
-        let Some((name, value)) = line.split_once(':') else { break };
-        if name.eq_ignore_ascii_case("content-length") {
-            length = value.trim().parse()?;
-        }
-    }
-    let mut body = vec![0; length];
-    reader.read_exact(&mut body)?;
-    let request: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
+    let request = Request::read(&mut reader).context("no request")?;
+    let method = request.target.trim_start_matches('/').to_owned();
+    let request: Value = serde_json::from_slice(&request.body).unwrap_or(Value::Null);
     let answer = match answer(&method, &request, directory) {
         Ok(answer) => answer,
         Err(error) => json!({ "Err": format!("{error:#}") }),

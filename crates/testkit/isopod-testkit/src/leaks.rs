@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
+use walkdir::WalkDir;
 
 /// The host's resources at one moment.
 #[derive(Debug, Clone, Default)]
@@ -91,23 +92,10 @@ fn mounts(marker: &str) -> BTreeSet<String> {
 }
 
 fn cgroups(marker: &str) -> BTreeSet<PathBuf> {
-    let mut found = BTreeSet::new();
-    let mut pending = vec![(PathBuf::from("/sys/fs/cgroup"), 0)];
-    while let Some((dir, depth)) = pending.pop() {
-        if dir.to_string_lossy().contains(marker) {
-            found.insert(dir.clone());
-        }
-        // Deep enough for hierarchies, markers and the sub-groups of a container.
-        if depth < 7 {
-            let below = fs::read_dir(&dir).into_iter().flatten().flatten();
-            pending.extend(
-                below
-                    .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-                    .map(|entry| (entry.path(), depth + 1)),
-            );
-        }
-    }
-    found
+    // Deep enough for hierarchies, markers and the sub-groups of a container.
+    let walk = WalkDir::new("/sys/fs/cgroup").max_depth(7).into_iter();
+    let groups = walk.filter_entry(|it| it.file_type().is_dir()).flatten().map(|it| it.into_path());
+    groups.filter(|group| group.to_string_lossy().contains(marker)).collect()
 }
 
 /// Pids of all descendants of this process.

@@ -1,6 +1,6 @@
 //! An HTTPS server on a loopback port that stands in for a webhook, an extension or a provider.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -85,18 +85,9 @@ impl Mock {
 fn serve(stream: impl Read + Write, answer: &dyn Fn(Received) -> Value) -> Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
-        let lines = stream.by_ref().lines().map_while(Result::ok);
-        let headers: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-        let path = headers.first().and_then(|line| line.split(' ').nth(1));
-        let path = path.context("no request")?.to_owned();
-
-        let mut fields = headers.iter().filter_map(|line| line.split_once(": "));
-        let length = fields.find(|(name, _)| name.eq_ignore_ascii_case("content-length"));
-        let mut body = vec![0; length.map_or("0", |(_, length)| length).parse()?];
-        stream.read_exact(&mut body)?;
-
-        let body = serde_json::from_slice(&body).unwrap_or_default();
-        let body = answer(Received { path, headers, body });
+        let request = isopod_testkit::mock::Request::read(&mut stream).context("no request")?;
+        let body = serde_json::from_slice(&request.body).unwrap_or_default();
+        let body = answer(Received { path: request.target, headers: request.head, body });
         if body.is_null() {
             return Ok(());
         }

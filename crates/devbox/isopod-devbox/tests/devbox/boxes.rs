@@ -1,9 +1,10 @@
 //! Adding boxes from files, catalogs and a server.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufReader, Write};
 use std::net::TcpListener;
 use std::thread::JoinHandle;
 
+use isopod_testkit::mock::{Request, answer_one};
 use serde_json::json;
 
 use crate::fixture::Project;
@@ -124,11 +125,7 @@ fn an_interrupted_download_is_resumed() {
     let server = std::thread::spawn(move || {
         [("200 OK", 0..1000), ("206 Partial Content", 1000..bytes.len())].map(|(status, range)| {
             let mut stream = listener.accept().unwrap().0;
-            let request: String = BufReader::new(&stream)
-                .lines()
-                .map(Result::unwrap)
-                .take_while(|line| !line.is_empty())
-                .collect();
+            let request = Request::read(BufReader::new(&stream)).unwrap();
             write!(
                 stream,
                 "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n",
@@ -136,7 +133,7 @@ fn an_interrupted_download_is_resumed() {
             )
             .unwrap();
             stream.write_all(&bytes[range]).unwrap();
-            request.to_lowercase().contains("range: bytes=1000-")
+            request.header("range") == "bytes=1000-"
         })
     });
     assert!(project.error(&["box", "add", "x", &url]).contains("resume"));
@@ -165,18 +162,12 @@ fn serve(bodies: Vec<Vec<u8>>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let answer = move |body: Vec<u8>| {
-        let mut stream = listener.accept().unwrap().0;
-        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
-        let head: String = lines.take_while(|line| !line.is_empty()).collect();
-        let status = if body.is_empty() { 404 } else { 200 };
-        write!(
-            stream,
-            "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
-            body.len()
-        )
-        .unwrap();
-        stream.write_all(&body).unwrap();
-        head
+        let mut head = String::new();
+        let answered = answer_one(listener.accept().unwrap().0, |request| {
+            head = request.head.concat();
+            (if body.is_empty() { 404 } else { 200 }, body)
+        });
+        answered.map(|()| head).unwrap()
     };
     (address, std::thread::spawn(move || bodies.into_iter().map(answer).collect()))
 }

@@ -274,11 +274,7 @@ fn buildkit_clients(daemon: &Daemon) -> Vec<String> {
         .collect();
     clients.sort();
     clients.dedup();
-    let named = std::env::var_os("ISOPOD_TEST_BUILDX").map(std::path::PathBuf::from);
-    if let Some(plugin) = named.or_else(|| isopod_testkit::peer("docker-buildx")) {
-        let plugins = daemon.path("cli-plugins");
-        fs::create_dir_all(&plugins).expect("writable");
-        std::os::unix::fs::symlink(plugin, plugins.join("docker-buildx")).expect("writable");
+    if daemon.add_buildx() {
         clients.push("docker".to_owned());
     }
     if clients.is_empty() {

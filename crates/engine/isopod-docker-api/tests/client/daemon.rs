@@ -52,6 +52,18 @@ fn find(program: &str) -> Option<PathBuf> {
 }
 
 impl Daemon {
+    /// Gives its docker command the plugin buildx, and returns whether that is installed.
+    pub(crate) fn add_buildx(&self) -> bool {
+        let named = std::env::var_os("ISOPOD_TEST_BUILDX").map(PathBuf::from);
+        let Some(plugin) = named.or_else(|| isopod_testkit::peer("docker-buildx")) else {
+            return false;
+        };
+        let plugins = self.path("cli-plugins");
+        std::fs::create_dir_all(&plugins).expect("writable");
+        std::os::unix::fs::symlink(plugin, plugins.join("docker-buildx")).expect("writable");
+        true
+    }
+
     /// Starts a daemon with the image `bb`; `None` (with a reason) where that is impossible.
     pub(crate) fn start() -> Option<Self> {
         let daemon = Self::start_empty()?;

@@ -262,15 +262,11 @@ mod peers {
     const BUILD: &str = "docker buildx build";
 
     fn with_buildx() -> Option<Fixture> {
-        let named = std::env::var_os("ISOPOD_TEST_BUILDX").map(std::path::PathBuf::from);
-        let Some(plugin) = named.or_else(|| isopod_testkit::peer("docker-buildx")) else {
+        let fixture = Fixture::start()?;
+        if !fixture.daemon.add_buildx() {
             crate::daemon::skip("docker-buildx is not installed");
             return None;
-        };
-        let fixture = Fixture::start()?;
-        let plugins = fixture.daemon.path("cli-plugins");
-        fs::create_dir_all(&plugins).expect("writable");
-        std::os::unix::fs::symlink(plugin, plugins.join("docker-buildx")).expect("writable");
+        }
         Some(fixture)
     }
 

@@ -130,15 +130,11 @@ mod peers {
                 "contexts": {"middle": "target:middle", "base": "target:base"}}}}"#;
 
     fn with_buildx() -> Option<Daemon> {
-        let named = std::env::var_os("ISOPOD_TEST_BUILDX").map(std::path::PathBuf::from);
-        let Some(plugin) = named.or_else(|| isopod_testkit::peer("docker-buildx")) else {
+        let daemon = Daemon::start().filter(|daemon| !daemon.is_peer())?;
+        if !daemon.add_buildx() {
             crate::daemon::skip("docker-buildx is not installed");
             return None;
-        };
-        let daemon = Daemon::start().filter(|daemon| !daemon.is_peer())?;
-        let plugins = daemon.path("cli-plugins");
-        fs::create_dir_all(&plugins).expect("writable");
-        std::os::unix::fs::symlink(plugin, plugins.join("docker-buildx")).expect("writable");
+        }
         Some(daemon)
     }
 

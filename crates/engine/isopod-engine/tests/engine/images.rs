@@ -1,17 +1,18 @@
 //! Images between the engine, a registry and archives of other tools.
 
-use crate::peer::Registry;
 use isopod_engine::{
     Config, Engine, ErrorKind, ImportImage, OpenOptions, Progress, ProgressStream, PullImage,
     PushImage,
 };
 use isopod_oci::image::{Descriptor, media_type};
 use isopod_registry::{Client, Reference};
+use isopod_testkit::Registry;
 use isopod_testkit::{Limited, TempDir, is_root, peer, skip, temp_dir};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use walkdir::WalkDir;
 
 pub(crate) struct Bench {
     pub(crate) engine: Arc<Engine>,
@@ -200,16 +201,8 @@ async fn damage_in_the_registry_is_named_and_leaves_nothing() {
 
 /// All files below a directory with their sizes.
 fn files(directory: &Path) -> Vec<(PathBuf, u64)> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-        let kind = entry.file_type().unwrap();
-        if kind.is_dir() {
-            found.extend(files(&entry.path()));
-        } else {
-            found.push((entry.path(), entry.metadata().map_or(0, |metadata| metadata.len())));
-        }
-    }
-    found
+    let files = WalkDir::new(directory).into_iter().flatten().filter(|it| !it.file_type().is_dir());
+    files.map(|it| (it.path().to_owned(), it.metadata().map_or(0, |file| file.len()))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

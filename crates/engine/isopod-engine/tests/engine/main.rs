@@ -8,8 +8,6 @@ mod crashes;
 mod health;
 mod images;
 mod lifecycle;
-#[path = "../../../../images/isopod-registry/tests/registry/peer.rs"]
-mod peer;
 mod plugins;
 mod pull_crashes;
 mod removal;

@@ -1,7 +1,6 @@
 //! Volumes of a plugin: who may delete them, and when the engine may forget them.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
@@ -32,18 +31,12 @@ impl Plugin {
     }
 
     fn serve(&self, stream: &UnixStream) -> Option<()> {
-        let mut reader = BufReader::new(stream);
-        let lines = reader.by_ref().lines().map_while(Result::ok);
-        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
-        let method = head.first()?.split(' ').nth(1)?;
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        reader.read_exact(&mut body).ok()?;
-
-        let request: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let answer = self.answer(method, request["Name"].as_str().unwrap_or_default()).to_string();
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", answer.len());
-        reader.into_inner().write_all((head + &answer).as_bytes()).ok()
+        let answered = isopod_testkit::mock::answer_one(stream, |request| {
+            let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+            let name = body["Name"].as_str().unwrap_or_default();
+            (200, self.answer(&request.target, name).to_string().into())
+        });
+        answered.ok()
     }
 
     fn answer(&self, method: &str, name: &str) -> Value {

@@ -1,7 +1,6 @@
 //! The suite of cases, against this registry and against Debian's docker-registry.
 
-use isopod_testkit::{Limited, ProcessGuard, TempDir, peer, skip, temp_dir};
-use std::process::{Command, Stdio};
+use isopod_testkit::Registry;
 
 use crate::bench::Bench;
 use crate::script::{cases, run};
@@ -43,38 +42,6 @@ fn every_endpoint() {
 
 #[test]
 fn every_endpoint_of_docker_registry() {
-    let Some(program) = peer("docker-registry") else {
-        skip("every_endpoint_of_docker_registry", "docker-registry is not installed");
-        return;
-    };
-    let directory = temp_dir("registry-peer").expect("temporary directory");
-    let (address, _process) = start(&program, &directory);
-    run_all(&address, "docker-registry");
-}
-
-fn start(program: &std::path::Path, directory: &TempDir) -> (String, ProcessGuard) {
-    let path = |name: &str| directory.path().join(name);
-    let config = format!(
-        "version: 0.1\n\
-         storage: {{filesystem: {{rootdirectory: {}}}, delete: {{enabled: true}}}}\n\
-         http: {{addr: \"127.0.0.1:0\", secret: test}}\n",
-        path("storage").display()
-    );
-    std::fs::write(path("config.yml"), config).expect("writable");
-    let log = std::fs::File::create(path("log")).expect("writable");
-    let mut command = Command::new(program);
-    command.arg("serve").arg(path("config.yml")).stdin(Stdio::null()).stdout(Stdio::null());
-    let process = ProcessGuard::spawn(command.stderr(log)).expect("it starts");
-    let mut address = None;
-    Limited::HANG
-        .until("docker-registry listens", || {
-            let log = std::fs::read_to_string(path("log")).unwrap_or_default();
-            address = log
-                .split_once("listening on ")
-                .and_then(|(_, rest)| rest.split_once('"'))
-                .map(|(address, _)| address.to_owned());
-            address.is_some()
-        })
-        .expect("it listens");
-    (address.expect("found"), process)
+    let Some(registry) = Registry::open("every_endpoint_of_docker_registry") else { return };
+    run_all(&registry.address, "docker-registry");
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use isopod_registry::{Config, Credentials, DockerConfig};
 
-use crate::peer::Registry;
 use crate::scripted::{Act, Seen, Server};
 use crate::{client, message, quick, reference};
+use isopod_testkit::Registry;
 
 fn basic(password: &str) -> Option<Credentials> {
     Some(Credentials::Basic { username: "amelie".to_owned(), password: password.to_owned() })

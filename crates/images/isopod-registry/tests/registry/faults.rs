@@ -250,7 +250,7 @@ async fn redirects_end() {
 
 #[tokio::test]
 async fn connections_are_reused() {
-    let Some(registry) = crate::peer::Registry::open("connections_are_reused") else { return };
+    let Some(registry) = isopod_testkit::Registry::open("connections_are_reused") else { return };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let accepted = std::sync::Arc::new(AtomicUsize::new(0));

@@ -7,9 +7,9 @@ use isopod_oci::image::media_type;
 use isopod_registry::ParallelDownload;
 use isopod_testkit::link::FaultyLink;
 
-use crate::peer::Registry;
 use crate::push::manifest_of;
 use crate::{client, layer, noise, pull, quick, reference};
+use isopod_testkit::Registry;
 
 async fn push_and_pull(test: &str, seeds: Range<u64>) {
     let Some(registry) = Registry::open(test) else { return };

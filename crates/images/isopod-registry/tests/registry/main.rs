@@ -5,7 +5,6 @@ mod authentication;
 mod deployments;
 mod faults;
 mod link;
-mod peer;
 mod pull;
 mod push;
 mod referrers;

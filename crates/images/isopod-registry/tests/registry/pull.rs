@@ -6,9 +6,9 @@ use isopod_base::Digest;
 use isopod_oci::image::media_type;
 use isopod_registry::{Config, Mirror, ParallelDownload};
 
-use crate::peer::Registry;
 use crate::scripted::{Act, Server};
 use crate::{client, layer, message, noise, pull, quick, reference, repository};
+use isopod_testkit::Registry;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_pushed_comes_back() {

@@ -8,9 +8,9 @@ use isopod_base::Digest;
 use isopod_oci::image::{Descriptor, media_type};
 use isopod_registry::{Config, Pushed};
 
-use crate::peer::Registry;
 use crate::scripted::{Act, Server};
 use crate::{client, layer, message, noise, pull, quick, reference, repository};
+use isopod_testkit::Registry;
 
 pub(crate) fn manifest_of(config: &Descriptor, layers: &[Descriptor]) -> Bytes {
     serde_json::to_vec(&serde_json::json!({

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use isopod_base::Digest;
 use isopod_oci::image::{Descriptor, media_type};
 
-use crate::peer::Registry;
 use crate::scripted::{Act, Server};
 use crate::{layer, message, repository};
+use isopod_testkit::Registry;
 
 fn artifact(subject: &Descriptor, kind: &str) -> Bytes {
     let empty = Descriptor::new(media_type::EMPTY, Digest::sha256(b"{}"), 2);

@@ -1,11 +1,10 @@
 //! A working directory in which isopod or OpenTofu runs, and a small HTTP server.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+pub(crate) use isopod_testkit::mock::{Request, answer_one, serve_requests};
 use isopod_testkit::{Limited, NetworkSandbox, TempDir, is_root, skip};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
@@ -156,61 +155,4 @@ pub(crate) fn serve(
     mut answer: impl FnMut(&str, &str, Vec<u8>) -> (u16, Vec<u8>) + Send + 'static,
 ) -> String {
     serve_requests(move |request| answer(&request.method, &request.target, request.body))
-}
-
-pub(crate) struct Request {
-    pub method: String,
-    pub target: String,
-    pub body: Vec<u8>,
-    head: Vec<String>,
-}
-
-impl Request {
-    /// Returns the value of a header, which is empty if it is absent.
-    pub(crate) fn header(&self, name: &str) -> &str {
-        let mut headers = self.head.iter().filter_map(|line| line.split_once(": "));
-        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).unwrap_or_default().1
-    }
-}
-
-/// Like [`serve`], for answers that depend on headers.
-pub(crate) fn serve_requests(
-    mut answer: impl FnMut(Request) -> (u16, Vec<u8>) + Send + 'static,
-) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            answer_one(stream, &mut answer);
-        }
-    });
-    url
-}
-
-/// Answers the first request on a connection.
-pub(crate) fn answer_one(
-    stream: impl Read + Write,
-    answer: impl FnOnce(Request) -> (u16, Vec<u8>),
-) {
-    let mut reader = BufReader::new(stream);
-    let lines = reader.by_ref().lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let Some(first) = head.first() else { return };
-
-    let mut words = first.split(' ').map(String::from);
-    let method = words.next().unwrap();
-    let target = words.next().unwrap();
-    let mut request = Request { method, target, body: Vec::new(), head };
-    request.body = vec![0; request.header("content-length").parse().unwrap_or(0)];
-    if reader.read_exact(&mut request.body).is_err() {
-        return;
-    }
-
-    let (status, body) = answer(request);
-    let head = format!(
-        "HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-        body.len()
-    );
-    let stream = reader.get_mut();
-    stream.write_all(&[head.into_bytes(), body].concat()).and_then(|()| stream.flush()).ok();
 }

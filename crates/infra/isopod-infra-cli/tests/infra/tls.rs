@@ -62,7 +62,7 @@ impl Authority {
                 head.take_while(|line| !line.is_empty()).for_each(drop);
                 client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").ok();
                 let session = ServerConnection::new(config.clone()).unwrap();
-                answer_one(StreamOwned::new(session, client), &mut answer);
+                answer_one(StreamOwned::new(session, client), &mut answer).ok();
             }
         });
         url

@@ -2,7 +2,7 @@
 //! To a signed request, the server plays an S3 bucket.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use super::{Fixture, check_store};
@@ -33,33 +33,19 @@ impl Server {
         address
     }
 
-    fn serve(&mut self, mut stream: TcpStream) -> io::Result<()> {
-        let mut input = BufReader::new(stream.try_clone()?);
-        let lines =
-            (&mut input).lines().map_while(io::Result::ok).take_while(|line| !line.is_empty());
-        let head = Vec::from_iter(lines);
-        let header =
-            |name: &str| head.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        let mut body =
-            vec![0; header("content-length").and_then(|it| it.parse().ok()).unwrap_or(0)];
-        input.read_exact(&mut body)?;
-
-        let mut words = head.first().into_iter().flat_map(|line| line.split(' '));
-        let method = words.next().unwrap_or_default();
-        let path = words.next().unwrap_or_default().trim_start_matches("/repo/");
-        let (status, body) = match header("authorization") {
-            Some(AUTHORIZATION) => self.answer(method, path, header("range"), body),
-            Some(signed) if signed.starts_with("AWS4") => {
-                self.answer_as_s3(method, path, header("range"), body)
+    fn serve(&mut self, stream: TcpStream) -> io::Result<()> {
+        isopod_testkit::mock::answer_one(stream, |mut request| {
+            let body = std::mem::take(&mut request.body);
+            let path = request.target.trim_start_matches("/repo/");
+            let range = Some(request.header("range")).filter(|range| !range.is_empty());
+            match request.header("authorization") {
+                AUTHORIZATION => self.answer(&request.method, path, range, body),
+                signed if signed.starts_with("AWS4") => {
+                    self.answer_as_s3(&request.method, path, range, body)
+                }
+                _ => (401, Vec::new()),
             }
-            _ => (401, Vec::new()),
-        };
-        let length = body.len();
-        write!(
-            stream,
-            "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
-        )?;
-        stream.write_all(&body)
+        })
     }
 
     /// A listing has two objects on each page, after a first page that is empty.

@@ -1,8 +1,5 @@
 //! User data from metadata services. Every case names a mock on loopback as the service.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-
 use anyhow::Result;
 use isopod_ignition_config::encode_data_url;
 
@@ -25,22 +22,14 @@ type Exchange<'a> = (&'static str, u16, &'a str);
 
 /// Answers these requests in order, and all others with 400. Returns the port.
 pub(crate) fn mock(exchanges: &[Exchange<'_>]) -> Result<u16> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    let port = listener.local_addr()?.port();
     let exchanges: Vec<_> = exchanges.iter().map(|it| (it.0, it.1, it.2.to_owned())).collect();
-    std::thread::spawn(move || {
-        let mut exchanges = exchanges.into_iter();
-        for mut stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            let is_sent = |line: &str| head.iter().any(|sent| sent.eq_ignore_ascii_case(line));
-            let exchange = exchanges.next().filter(|(expected, ..)| expected.lines().all(is_sent));
-            let (_, status, body) = exchange.unwrap_or(("", 400, String::new()));
-            let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
-            write!(stream, "HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{body}").ok();
-        }
+    let mut exchanges = exchanges.into_iter();
+    let url = isopod_testkit::mock::serve_requests(move |request| {
+        let is_sent = |line: &str| request.head.iter().any(|sent| sent.eq_ignore_ascii_case(line));
+        let exchange = exchanges.next().filter(|(expected, ..)| expected.lines().all(is_sent));
+        exchange.map_or((400, Vec::new()), |(_, status, body)| (status, body.into()))
     });
-    Ok(port)
+    Ok(url.rsplit(':').next().unwrap_or_default().parse()?)
 }
 
 fn fetch_command(platform: &str, exchanges: &[Exchange<'_>]) -> Result<String> {

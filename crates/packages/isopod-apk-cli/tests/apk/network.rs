@@ -1,9 +1,11 @@
 //! Downloads from a server on loopback that fails in several ways.
 
 use std::collections::HashSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufReader, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::Receiver;
+
+use isopod_testkit::mock::{Request, serve_requests};
 
 use crate::fixture::Fixture;
 
@@ -18,12 +20,8 @@ fn downloads_are_retried_fall_back_to_mirrors_and_are_cached() {
     std::thread::spawn(move || {
         let mut seen = HashSet::new();
         for mut stream in listener.incoming().map_while(Result::ok) {
-            let head: Vec<_> = BufReader::new(&stream)
-                .lines()
-                .map_while(Result::ok)
-                .take_while(|line| !line.is_empty())
-                .collect();
-            let path = head[0].split(' ').nth(1).expect("a request line");
+            let request = Request::read(BufReader::new(&stream)).expect("a request");
+            let path = request.target.as_str();
             let body = std::fs::read(repository.join(path.rsplit('/').next().expect("a name")))
                 .expect("reads");
             let (status, sent) = match (path, seen.insert(path.to_owned())) {
@@ -64,35 +62,22 @@ fn del_leaves_no_index_behind() {
 
 /// Serves the repository to anyone below `/public`, and elsewhere to `build:se:cret`, which a proxy
 /// request gives as its proxy login. Returns the address, and the path of each request with a login.
-fn serve_with_login(fixture: &Fixture) -> (std::net::SocketAddr, Receiver<String>) {
+fn serve_with_login(fixture: &Fixture) -> (String, Receiver<String>) {
     let repository = fixture.0.path().join("repo");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("listens");
-    let address = listener.local_addr().expect("has an address");
     let (sender, authorized) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map_while(Result::ok) {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            let path = head[0].split(' ').nth(1).expect("a request line");
-            let header =
-                if path.starts_with('/') { "authorization" } else { "proxy-authorization" };
-            let login = format!("{header}: Basic YnVpbGQ6c2U6Y3JldA==");
-            let has_login = head.iter().any(|line| line.eq_ignore_ascii_case(&login));
-            if has_login {
-                sender.send(path.to_owned()).ok();
-            }
-
-            let status = if has_login || path.starts_with("/public") { 200 } else { 401 };
-            let name = path.rsplit('/').next().expect("a name");
-            let body = std::fs::read(repository.join(name)).expect("reads");
-            let length = body.len();
-            let head = format!(
-                "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
-            );
-            stream.write_all(&[head.as_bytes(), &body].concat()).ok();
+    let url = serve_requests(move |request| {
+        let path = &request.target;
+        let header = if path.starts_with('/') { "authorization" } else { "proxy-authorization" };
+        let has_login = request.header(header) == "Basic YnVpbGQ6c2U6Y3JldA==";
+        if has_login {
+            sender.send(path.clone()).ok();
         }
+
+        let status = if has_login || path.starts_with("/public") { 200 } else { 401 };
+        let name = path.rsplit('/').next().expect("a name");
+        (status, std::fs::read(repository.join(name)).expect("reads"))
     });
-    (address, authorized)
+    (url.replace("http://", ""), authorized)
 }
 
 #[test]

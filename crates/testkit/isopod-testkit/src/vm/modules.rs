@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use walkdir::WalkDir;
 
 /// The wanted modules and all they need, in the order in which they have to be loaded. A name
 /// that is built into the kernel is left out.
@@ -66,18 +67,10 @@ fn depends(module: &[u8]) -> Vec<String> {
 
 fn index(dir: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let mut files = BTreeMap::new();
-    let mut pending = vec![dir.join("kernel")];
-    while let Some(dir) = pending.pop() {
-        let entries =
-            fs::read_dir(&dir).with_context(|| format!("cannot list {}", dir.display()))?;
-        for entry in entries {
-            let entry = entry?;
-            let path = entry.path();
-            if entry.file_type()?.is_dir() {
-                pending.push(path);
-            } else if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".ko") {
-                files.insert(normal(name), path);
-            }
+    for entry in WalkDir::new(dir.join("kernel")) {
+        let entry = entry?;
+        if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".ko") {
+            files.insert(normal(name), entry.path().to_owned());
         }
     }
     Ok(files)

@@ -1,6 +1,6 @@
 //! The providers' settings, and their requests to servers that follow a script.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use super::*;
@@ -13,16 +13,12 @@ fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<()
     let server = std::thread::spawn(move || {
         for (start, part, status, answer) in script {
             let mut stream = BufReader::new(listener.accept().unwrap().0);
-            let mut head = String::new();
-            while !head.ends_with("\r\n\r\n") {
-                assert_ne!(stream.read_line(&mut head).unwrap(), 0);
-            }
-            let lowercase = head.to_ascii_lowercase();
-            let length = lowercase.lines().find_map(|it| it.strip_prefix("content-length: "));
-            let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
-            stream.read_exact(&mut body).unwrap();
-
-            let body = String::from_utf8(body).unwrap();
+            let request = isopod_testkit::mock::Request::read(&mut stream).unwrap();
+            let head = request.head.join(
+                "
+",
+            );
+            let body = String::from_utf8(request.body).unwrap();
             assert!(head.starts_with(start) && body.contains(part), "{head}{body}");
             assert!(
                 head.contains("Bearer s3cret") || head.contains("/route53/aws4_request"),

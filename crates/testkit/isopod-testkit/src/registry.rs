@@ -3,28 +3,27 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use isopod_testkit::{Limited, ProcessGuard, TempDir, peer, skip, temp_dir};
+use crate::{Limited, ProcessGuard, TempDir, peer, skip, temp_dir};
 
 /// `hunter2` by bcrypt.
 const HTPASSWD: &str = "amelie:$2b$04$0MapDfwWyedwSQvD0uRlw.jCQ9VJsN5UrDxvf1y7JdZnPDa3wPG96\n";
 
 /// A running registry; it ends and its storage goes when this is dropped.
-pub(crate) struct Registry {
+pub struct Registry {
     /// `127.0.0.1:port`.
-    pub(crate) address: String,
+    pub address: String,
     _process: ProcessGuard,
     directory: TempDir,
 }
 
 impl Registry {
     /// Starts an open registry, or says why the test is skipped.
-    pub(crate) fn open(test: &str) -> Option<Self> {
+    pub fn open(test: &str) -> Option<Self> {
         Self::start(test, false)
     }
 
     /// Starts one that wants the user `amelie` and the password `hunter2`.
-    #[allow(dead_code, reason = "other test binaries share this file")]
-    pub(crate) fn with_password(test: &str) -> Option<Self> {
+    pub fn with_password(test: &str) -> Option<Self> {
         Self::start(test, true)
     }
 
@@ -33,9 +32,9 @@ impl Registry {
             skip(test, "docker-registry is not installed");
             return None;
         };
-        let directory = temp_dir("registry").unwrap();
+        let directory = temp_dir("registry").expect("the registry starts");
         let path = |name: &str| directory.path().join(name);
-        fs::write(path("htpasswd"), HTPASSWD).unwrap();
+        fs::write(path("htpasswd"), HTPASSWD).expect("the registry starts");
         let mut config = format!(
             "version: 0.1\n\
              storage: {{filesystem: {{rootdirectory: {}}}, delete: {{enabled: true}}}}\n\
@@ -46,8 +45,8 @@ impl Registry {
             let file = path("htpasswd");
             config += &format!("auth: {{htpasswd: {{realm: test, path: {}}}}}\n", file.display());
         }
-        fs::write(path("config.yml"), config).unwrap();
-        let log = fs::File::create(path("log")).unwrap();
+        fs::write(path("config.yml"), config).expect("the registry starts");
+        let log = fs::File::create(path("log")).expect("the registry starts");
         let process = ProcessGuard::spawn(
             Command::new(program)
                 .arg("serve")
@@ -56,7 +55,7 @@ impl Registry {
                 .stdout(Stdio::null())
                 .stderr(log),
         )
-        .unwrap();
+        .expect("the registry starts");
         let mut address = None;
         Limited::HANG
             .until("docker-registry listens", || {
@@ -67,17 +66,17 @@ impl Registry {
                     .map(|(address, _)| address.to_owned());
                 address.is_some()
             })
-            .unwrap();
-        Some(Self { address: address.unwrap(), _process: process, directory })
+            .expect("the registry starts");
+        Some(Self { address: address.expect("the registry starts"), _process: process, directory })
     }
 
     /// The blob storage directory, for tests that damage blobs.
-    #[allow(dead_code, reason = "other test binaries share this file")]
-    pub(crate) fn storage(&self) -> std::path::PathBuf {
+    pub fn storage(&self) -> std::path::PathBuf {
         self.directory.path().join("storage")
     }
 
-    pub(crate) fn name(&self, rest: &str) -> String {
+    /// Returns the name of one of its repositories or images.
+    pub fn name(&self, rest: &str) -> String {
         format!("{}/{rest}", self.address)
     }
 }
