@@ -16,6 +16,7 @@ use isopod_archive::{Extractor, PackOptions, Packer, Policy, Resolve, Root, tar_
 use isopod_base::{Algorithm, Digest, Hasher};
 use isopod_tar::{BLOCK, Kind, Limits, Reader, Writer};
 use tempfile::TempDir;
+use walkdir::WalkDir;
 
 use crate::Sources;
 
@@ -125,16 +126,11 @@ fn extract(input: impl Read, directory: &Path) -> Result<()> {
 
 pub(crate) fn manifest(directory: &Path) -> Result<Manifest> {
     let mut manifest = Manifest::new();
-    let mut pending = vec![PathBuf::new()];
-    while let Some(parent) = pending.pop() {
-        for entry in directory.join(&parent).read_dir()? {
-            let entry = entry?;
-            let path = parent.join(entry.file_name());
-            if entry.file_type()?.is_dir() {
-                pending.push(path);
-            } else {
-                manifest.extend(describe(&entry.path())?.map(|content| (path, content)));
-            }
+    for entry in WalkDir::new(directory).min_depth(1) {
+        let entry = entry.map_err(std::io::Error::from)?;
+        if !entry.file_type().is_dir() {
+            let path = entry.path().strip_prefix(directory)?.to_owned();
+            manifest.extend(describe(entry.path())?.map(|content| (path, content)));
         }
     }
     Ok(manifest)

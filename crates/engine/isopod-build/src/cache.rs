@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use walkdir::WalkDir;
 
 /// The cache's errors.
 #[derive(Debug, thiserror::Error)]
@@ -409,18 +410,9 @@ fn modified(entry: &std::fs::DirEntry) -> Option<Timestamp> {
 /// cannot be read are skipped. That can only make a prune remove less.
 fn tree_size(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
-    let mut size = 0;
-    let mut pending = vec![path.to_path_buf()];
-    while let Some(directory) = pending.pop() {
-        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-            match entry.metadata() {
-                Ok(meta) if meta.is_dir() => pending.push(entry.path()),
-                Ok(meta) => size += meta.blocks() * 512,
-                Err(_) => {}
-            }
-        }
-    }
-    size
+    let entries =
+        WalkDir::new(path).min_depth(1).into_iter().flatten().flat_map(|it| it.metadata());
+    entries.filter(|it| !it.is_dir()).map(|it| it.blocks() * 512).sum()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use anyhow::Result;
 use isopod_app_checkout::{COMMIT_QUERY, parse_commit};
 use isopod_app_source::git;
 use isopod_client::api::apps::Commit;
+use walkdir::WalkDir;
 
 use crate::console::warn;
 
@@ -58,19 +59,10 @@ fn find_pointer(top: &Path) -> Option<PathBuf> {
         read.is_ok() && start == LFS_POINTER
     };
 
-    let mut directories = vec![top.to_owned()];
-    while let Some(directory) = directories.pop() {
-        for entry in directory.read_dir().into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else { continue };
-            let is_small_file = metadata.is_file() && metadata.len() <= LFS_POINTER_BYTES_MAX;
-            if metadata.is_dir() {
-                directories.push(entry.path());
-            } else if is_small_file && is_pointer(&entry.path()) {
-                return Some(entry.path());
-            }
-        }
-    }
-    None
+    let mut files = WalkDir::new(top).into_iter().flatten().filter(|entry| {
+        entry.metadata().is_ok_and(|it| it.is_file() && it.len() <= LFS_POINTER_BYTES_MAX)
+    });
+    files.find(|file| is_pointer(file.path())).map(walkdir::DirEntry::into_path)
 }
 
 #[cfg(test)]

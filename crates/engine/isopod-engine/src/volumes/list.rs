@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label, is_false, is_true};
 use crate::{Filters, Volume, VolumeUsage};
 use std::path::{Path, PathBuf};
+use walkdir::WalkDir;
 
 impl VolumeService {
     /// Returns a volume by its name.
@@ -75,16 +76,7 @@ pub(super) async fn size_of(path: PathBuf) -> Result<u64> {
 }
 
 fn tree_size(path: &Path) -> u64 {
-    let mut total = 0;
-    let mut pending = vec![path.to_path_buf()];
-    while let Some(directory) = pending.pop() {
-        for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
-            match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => pending.push(entry.path()),
-                Ok(metadata) => total += metadata.len(),
-                Err(_) => {}
-            }
-        }
-    }
-    total
+    let entries =
+        WalkDir::new(path).min_depth(1).into_iter().flatten().flat_map(|it| it.metadata());
+    entries.filter(|it| !it.is_dir()).map(|it| it.len()).sum()
 }

@@ -17,6 +17,7 @@ use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Meta, Quantity};
 use isopod_kube_workload::label_value;
 use serde_json::json;
+use walkdir::WalkDir;
 
 use super::record::{Migration, Source, Volume};
 use crate::compose::placement::SELECTED_NODE;
@@ -63,17 +64,8 @@ pub(super) async fn locate(
 
 /// Estimates the size of a file system that has the blocks and the inodes for a directory.
 pub(super) fn needed_bytes(directory: &Path) -> Result<u64> {
-    let mut inodes = 0;
-    let mut pending = vec![directory.to_owned()];
-    while let Some(path) = pending.pop() {
-        // The application runs, so entries come and go. The copy reports real errors.
-        for entry in path.read_dir().into_iter().flatten().map_while(Result::ok) {
-            inodes += 1;
-            if entry.file_type().is_ok_and(|it| it.is_dir()) {
-                pending.push(entry.path());
-            }
-        }
-    }
+    // The application runs, so entries come and go. The copy reports real errors.
+    let inodes = WalkDir::new(directory).min_depth(1).into_iter().flatten().count() as u64;
     Ok(mirror::used_bytes(directory)?.max(inodes * INODE_RATIO_BYTES))
 }
 
