@@ -406,6 +406,18 @@ fn origin_of(application: &Application, mut number: u64) -> Option<&str> {
 mod tests {
     use super::*;
 
+    /// `released.jsonl` has a record as 0.2.0 wrote it, and one as 0.3.0 did.
+    #[test]
+    fn released_states_are_read_whole() {
+        let home = tempfile::tempdir().unwrap();
+        for line in include_str!("released.jsonl").lines() {
+            fs::write(home.path().join("state.json"), line).unwrap();
+            let state = State::read(home.path()).unwrap();
+            assert!(state.pushes.time_s > 0, "a preview without a time would expire at once");
+            isopod_testkit::assert_keeps(line, &serde_json::to_value(state).unwrap());
+        }
+    }
+
     #[test]
     fn another_machine_gets_the_files_of_a_released_state() {
         let root = tempfile::tempdir().unwrap();

@@ -196,17 +196,11 @@ impl Move {
         secret.as_ref().map(Self::decode).transpose()
     }
 
-    /// Returns the last move of each project, but for those that this isopod cannot read or carry out.
+    /// Returns the last move of each project. An unreadable one is an error: it may be under way.
     pub(super) async fn list(client: &Client) -> Result<Vec<Self>> {
         let query = Query { labels: NODE_LABEL.into(), ..Query::in_namespace(NAMESPACE) };
         let secrets: Vec<Secret> = objects::list(client, &query).await?;
-
-        let decode = |secret| {
-            Self::decode(secret)
-                .inspect_err(|error| tracing::warn!("skipping a move: {error:#}"))
-                .ok()
-        };
-        Ok(secrets.iter().filter_map(decode).collect())
+        secrets.iter().map(Self::decode).collect()
     }
 
     pub(super) fn decode(secret: &Secret) -> Result<Self> {
@@ -259,4 +253,20 @@ impl Move {
 
 fn key(project: &str) -> Key {
     Key::new(NAMESPACE, &format!("isopod-move-{}", object_name(project)))
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_testkit::assert_keeps;
+
+    use super::*;
+
+    /// `released.jsonl` has a record as 0.2.0 wrote it, and one as 0.3.0 did.
+    #[test]
+    fn released_records_are_read_whole() {
+        for line in include_str!("released.jsonl").lines() {
+            let secret = Secret { data: [(KEY, Bytes(line.into()))].into(), ..Secret::default() };
+            assert_keeps(line, &serde_json::to_value(Move::decode(&secret).unwrap()).unwrap());
+        }
+    }
 }

@@ -160,3 +160,20 @@ impl Transfer {
 pub(super) fn key() -> Key {
     Key::new("kube-system", "isopod-transfer")
 }
+
+#[cfg(test)]
+mod tests {
+    use isopod_testkit::assert_keeps;
+
+    use super::*;
+
+    /// `released.jsonl` has a record as 0.2.0 wrote it, and one as 0.3.0 did.
+    #[test]
+    fn released_records_are_read_whole() {
+        for line in include_str!("released.jsonl").lines() {
+            let transfer: Transfer = serde_json::from_str(line).unwrap();
+            assert!(transfer.version <= VERSION);
+            assert_keeps(line, &serde_json::to_value(transfer).unwrap());
+        }
+    }
+}

@@ -236,6 +236,18 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_ledger_of_0_1_to_0_3_resolves_its_announced_fault() {
+        let text = r#"{"version": 1, "expected": ["engine"], "faults": {"containers": {"web":
+            {"message": "web is unhealthy", "isAnnounced": true, "firstSeenS": 1, "goneSinceS": 60}}}}"#;
+        let mut ledger: Ledger = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::json!(ledger), serde_json::from_str::<Value>(text).unwrap());
+
+        let due = ledger.observe(&[Report::new("engine", State::Running, "")], 180, 120);
+        let lines = Vec::from_iter(due.iter().map(|alert| (alert.status, alert.message.as_str())));
+        assert_eq!(lines, [(Change::Resolved, "web is unhealthy")]);
+    }
+
     /// Plays one round a minute with a hold of two. `.` is health, `x` an unhealthy container, `X`
     /// the same while the webhook is down, and `-` a stopped engine.
     fn play(rounds: &str) -> String {
