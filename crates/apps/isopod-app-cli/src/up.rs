@@ -393,9 +393,12 @@ async fn run(
         check_flags(&read.found.project, &flags)?;
     }
 
-    // On a cluster the project may need variables that this engine lacks, so its name decides.
+    // The files may fail to load only because their variables are stored on the cluster.
+    let may_be_on_cluster = !flags.off("cluster");
     let is_create = mode == Mode::Create;
-    if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
+    if let Some(name) = name
+        && (read.is_ok() || may_be_on_cluster)
+    {
         let followed =
             cluster::follow_up(&session, &flags, &named(name), is_create, &provenance).await;
         match followed {

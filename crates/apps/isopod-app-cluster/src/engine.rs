@@ -1,10 +1,11 @@
 //! The engine of the node that gets the built images: this machine's, or that of an SSH host.
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use isopod_app_service::logins;
 use isopod_client::api::apps::{Logins, Lookup, Place};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
@@ -16,12 +17,17 @@ use crate::Address;
 use crate::compose::warn;
 use crate::console::stderr;
 
+/// The failures of a connection which mean that this user has no engine.
+const ABSENT: [ErrorKind; 3] =
+    [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::PermissionDenied];
+
 pub(super) struct Engine {
     /// The address that the command line or an SSH host gives it.
     named: Option<Endpoint>,
     pub(super) client: Client,
     /// The application whose registry logins its pulls use.
     application: Option<String>,
+    has_warned: AtomicBool,
 }
 
 impl Engine {
@@ -39,7 +45,7 @@ impl Engine {
             (None, Some(host)) => Endpoint::parse(&host, PLAIN_PORT)?,
             (None, None) => Endpoint::default_socket(),
         };
-        Ok(Self { named, client: Client::new(endpoint, false, None), application: None })
+        Ok(Self { named, ..Self::at(endpoint) })
     }
 
     pub(super) fn at(endpoint: Endpoint) -> Self {
@@ -47,6 +53,7 @@ impl Engine {
             named: Some(endpoint.clone()),
             client: Client::new(endpoint, false, None),
             application: None,
+            has_warned: AtomicBool::new(false),
         }
     }
 
@@ -94,12 +101,29 @@ impl Engine {
     }
 
     /// Reports whether it can be asked. A user of another machine's cluster may have no engine, or
-    /// no right to it.
-    pub(super) fn is_there(&self) -> bool {
-        match &self.client.endpoint {
-            Endpoint::Unix(socket) => std::os::unix::net::UnixStream::connect(socket).is_ok(),
-            endpoint @ Endpoint::Tcp(_) => endpoint.is_ssh() && self.named.is_some(),
+    /// no right to it. An engine that has left its socket behind is an error.
+    pub(super) fn try_reach(&self) -> Result<bool> {
+        let socket = match &self.client.endpoint {
+            Endpoint::Unix(socket) => socket,
+            endpoint @ Endpoint::Tcp(_) => return Ok(endpoint.is_ssh() && self.named.is_some()),
+        };
+        match std::os::unix::net::UnixStream::connect(socket) {
+            Ok(_) => Ok(true),
+            Err(error) if ABSENT.contains(&error.kind()) => Ok(false),
+            Err(error) => {
+                Err(error).context(format!("the engine at {} does not answer", socket.display()))
+            }
         }
+    }
+
+    /// Like [`Self::try_reach`], for work that the cluster can do alone: an outage is a warning.
+    pub(super) fn is_there(&self) -> bool {
+        self.try_reach().unwrap_or_else(|error| {
+            if !self.has_warned.swap(true, Ordering::Relaxed) {
+                warn(format!("{error:#}; going on without its variables, logins and images"));
+            }
+            false
+        })
     }
 
     /// Returns the place in a project's record, or the engine itself if there is none.
@@ -132,4 +156,22 @@ impl Engine {
 /// Runs a command of [`Engine::command`], whose engine no variable may override.
 fn succeeds(mut command: Command) -> Result<bool> {
     Ok(command.env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT").status()?.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crashed_engine_is_not_an_absent_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("socket");
+        let engine = Engine::at(Endpoint::Unix(socket.clone()));
+        assert!(!engine.try_reach().unwrap());
+
+        let listener = std::os::unix::net::UnixListener::bind(socket).unwrap();
+        assert!(engine.try_reach().unwrap());
+        drop(listener);
+        assert!(engine.try_reach().is_err());
+    }
 }

@@ -114,7 +114,7 @@ async fn build_and_convert(
     if request.must_exist && deployed.controllers.is_empty() {
         return Err(isopod_app_service::Error::NotDeployed(project.name).into());
     }
-    deployed.describe(&mut target);
+    deployed.describe(&mut target)?;
     let upload = request.provenance.upload();
     source.data = data::place(client, &query, &deployed, upload, &mut project, &mut target).await?;
     let directories = copies::claim_directories(&project, &source.data, &mut target)?;
@@ -349,7 +349,13 @@ async fn read_variables(request: &UpRequest, project: &str) -> Result<StoredVari
 
     // Before the first deployment, only the engine has them.
     let engine = Engine::of(&request.address)?;
-    if engine.is_there() {
+    let is_there = match stored.is_empty() {
+        true => engine
+            .try_reach()
+            .context("cannot read the stored variables; `isopod ps` starts the engine")?,
+        false => engine.is_there(),
+    };
+    if is_there {
         stored.extend(stored_variables(&engine.client, project).await?);
     }
     Ok(stored)
@@ -373,7 +379,7 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     if let Some((connection, data_node, deployed)) = found {
         target.local_node = connection.local_node();
         target.data_node = data_node;
-        deployed.describe(&mut target);
+        deployed.describe(&mut target)?;
         let upload = request.provenance.upload();
         let paths =
             data::place(&connection.client, &query, &deployed, upload, project, &mut target)

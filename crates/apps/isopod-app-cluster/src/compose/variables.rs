@@ -270,7 +270,7 @@ fn warn_of_unread_variables(project: &str) {
 pub(super) async fn migrate(client: &Client) {
     let attempt = async || {
         let engine = Engine::of(&Address::default())?;
-        if !engine.is_there() {
+        if !engine.try_reach()? {
             return anyhow::Ok(false);
         }
 

@@ -40,7 +40,7 @@ impl Deployed {
     }
 
     /// Adds what the conversion needs to know.
-    pub(crate) fn describe(&self, target: &mut Target) {
+    pub(crate) fn describe(&self, target: &mut Target) -> Result<()> {
         for claim in &self.claims {
             let volume = claim.annotation(VOLUME_NAME).map(str::to_owned);
             target.claims.insert(claim.name().to_owned(), volume);
@@ -48,11 +48,15 @@ impl Deployed {
             target.replaced_paths.extend(path.map(|path| (path.into(), claim.name().to_owned())));
         }
 
-        let image_volumes = |controller: &Controller| {
-            let paths = serde_json::from_str(controller.metadata.annotations.get(IMAGE_VOLUMES)?);
-            Some((controller.workload().to_owned(), paths.ok()?))
-        };
-        target.image_volumes.extend(self.typed_controllers().iter().filter_map(image_volumes));
+        // A service whose paths were taken for unknown would start without their claims.
+        for controller in self.typed_controllers() {
+            let Some(text) = controller.metadata.annotations.get(IMAGE_VOLUMES) else { continue };
+            let paths = serde_json::from_str(text).with_context(|| {
+                format!("the annotation {IMAGE_VOLUMES} of {} is damaged", controller.metadata.name)
+            })?;
+            target.image_volumes.insert(controller.workload().to_owned(), paths);
+        }
+        Ok(())
     }
 
     /// Refuses to put a new, empty claim where a running service has kept data in its pod.
@@ -125,6 +129,20 @@ mod tests {
     use isopod_kube_workload::WORKLOAD_LABEL;
 
     use super::*;
+
+    #[test]
+    fn a_damaged_list_of_an_images_volumes_is_an_error() {
+        let describe = |paths: &str| {
+            let labels = json!({WORKLOAD_LABEL: "db"});
+            let old =
+                json!({"metadata": {"labels": labels, "annotations": {IMAGE_VOLUMES: paths}}});
+            let mut target = Target::default();
+            let deployed = Deployed { claims: Vec::new(), controllers: vec![old] };
+            deployed.describe(&mut target).map(|()| target.image_volumes)
+        };
+        assert_eq!(describe(r#"["/d"]"#).unwrap()["db"], ["/d"]);
+        assert!(describe("/d").is_err());
+    }
 
     #[test]
     fn data_in_a_pod_is_not_replaced_by_an_empty_claim() {

@@ -431,10 +431,13 @@ impl Driver<'_> {
             }
 
             // Nothing was set aside unless the checks have passed, and those need every directory.
-            if !doomed_claims.contains(&claim)
-                && let Ok(pair) = self.pair(&claim).await
-            {
-                spawn_blocking(move || pair.put_back()).await??;
+            if doomed_claims.contains(&claim) {
+                continue;
+            }
+            match self.pair(&claim).await {
+                Ok(pair) => spawn_blocking(move || pair.put_back()).await??,
+                // The checks record the pairs, so this is a directory that has failed them.
+                Err(error) => tracing::warn!(claim, "nothing is put back: {error:#}"),
             }
         }
 

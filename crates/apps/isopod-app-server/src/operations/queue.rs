@@ -38,6 +38,11 @@ struct State {
     finished: VecDeque<Stored>,
 }
 
+/// Reports whether a read has failed in the system, and not for the file's content.
+fn is_outage(error: &io::Error) -> bool {
+    error.raw_os_error().is_some()
+}
+
 impl Queue {
     /// Reads the operations that an earlier server has left.
     pub(crate) fn open(root: PathBuf, machine: Machine) -> io::Result<Self> {
@@ -48,6 +53,8 @@ impl Queue {
             let stored = Stored::at(&root, &entry.file_name().to_string_lossy()).ok();
             match stored.map(|stored| (stored.header(), stored)) {
                 Some((Ok(Some(header)), stored)) => all.push((stored, header)),
+                // The operation may be running, and must not be deleted for a failed read.
+                Some((Err(error), _)) if is_outage(&error) => return Err(error),
                 // A stage, or another version's operation. Deleting it lets later ones begin.
                 _ => std::fs::remove_dir_all(entry.path())?,
             }

@@ -144,7 +144,7 @@ async fn describe_cluster(
     let mut target = new_target(query);
     target.local_node = node.label("kubernetes.io/hostname").map(str::to_owned);
     target.data_node = data_node(client, &project.name, query).await?;
-    deployed.describe(&mut target);
+    deployed.describe(&mut target)?;
     data::pin(client, query, &deployed, project, &mut target).await?;
     certificates::read_stored(client, project, query, &mut target).await?;
     Ok(target)

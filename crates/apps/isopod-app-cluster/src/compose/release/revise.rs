@@ -63,7 +63,7 @@ async fn convert_for(
     target: &mut Target,
 ) -> Result<Application> {
     target.data_node = data_node(client, &project.name, query).await?;
-    deployed.describe(target);
+    deployed.describe(target)?;
     data::pin(client, query, deployed, project, target).await?;
     certificates::read_stored(client, project, query, target).await?;
     Ok(convert(project, target)?)

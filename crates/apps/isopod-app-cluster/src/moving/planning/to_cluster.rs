@@ -51,7 +51,7 @@ impl Planner<'_> {
         target.local_node = self.connection.local_node();
         target.has_sent_files = self.connection.host.is_some();
         target.data_node.clone_from(&self.connection.node);
-        self.deployed.describe(&mut target);
+        self.deployed.describe(&mut target)?;
         let client = &self.connection.client;
         compose::certificates::read_stored(client, self.project, &self.query, &mut target).await?;
         self.pin_images(&mut target, proposal).await?;
