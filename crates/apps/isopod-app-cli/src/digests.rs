@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use http::Method;
-use isopod_client::{Payload, image_path, next_piece};
+use isopod_client::{Payload, image_path};
 use isopod_compose::{Kind, Project};
 use isopod_docker_cli::image::auth_header;
 use isopod_docker_cli::reference::{qualified, with_tag};
@@ -28,13 +28,7 @@ pub(super) async fn pin_images(session: &Session, project: &mut Project) -> Resu
 async fn digest_of(session: &Session, registry: &str, image: &str) -> Result<String> {
     let headers = [("X-Registry-Auth", auth_header(session, registry).await?)];
     let path = format!("/distribution/{}/json", image_path(image));
-    let response = session.client.stream(Method::GET, &path, &headers, Payload::Empty).await?;
-
-    let mut body = response.into_body();
-    let mut bytes = Vec::new();
-    while let Some(piece) = next_piece(&mut body).await? {
-        bytes.extend_from_slice(&piece);
-    }
+    let bytes = session.client.fetch(Method::GET, &path, &headers, Payload::Empty).await?;
     let found: DistributionInspect = serde_json::from_slice(&bytes)?;
     Ok(found.descriptor.digest)
 }

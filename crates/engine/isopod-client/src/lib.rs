@@ -152,7 +152,18 @@ impl Client {
 
     /// Sends a request, and returns the whole body of its response.
     pub async fn bytes(&self, method: Method, path: &str, payload: Payload) -> Result<Bytes> {
-        let (response, connection) = self.exchange(method, path, &[], payload).await?;
+        self.fetch(method, path, &[], payload).await
+    }
+
+    /// Like [`Self::bytes`], for a request with headers.
+    pub async fn fetch(
+        &self,
+        method: Method,
+        path: &str,
+        headers: Headers<'_>,
+        payload: Payload,
+    ) -> Result<Bytes> {
+        let (response, connection) = self.exchange(method, path, headers, payload).await?;
         let answer = Limited::new(response.into_body(), ANSWER_MAX)
             .collect()
             .await

@@ -21,6 +21,7 @@ pub mod output;
 pub mod prompt;
 mod proxies;
 pub mod proxy;
+mod prune;
 pub mod reference;
 pub mod session;
 mod socket;

@@ -8,7 +8,7 @@ use http::Method;
 use isopod_docker_types::{Socket, SocketCreateRequest};
 
 use crate::args::{Flag, Parsed, boolean, list, text};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::output::{Columns, Listing, format_flags, print_rows, stderr, stdout};
 use crate::session::Session;
 use crate::system::{Kind, inspect_all};
@@ -53,19 +53,15 @@ static CREATE: Command = Command {
     ],
     flags: &[CREATE_FLAGS],
     operands: Operands::Exactly(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(create(session, flags)),
     ..Command::DEFAULT
 };
 
 static LIST: Command = Command {
     names: &["socket ls", "socket list"],
-    usage: "[OPTIONS]",
     summary: "List limited sockets",
     examples: &[("socket ls", "List sockets and their permissions")],
     flags: &[LIST_FLAGS, &FORMAT],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(list_sockets(session, flags)),
     ..Command::DEFAULT
 };
@@ -77,7 +73,6 @@ static INSPECT: Command = Command {
     examples: &[("socket inspect -f '{{.AuditLog}}' ci", "Show the path of the audit log")],
     flags: &[INSPECT_FLAGS],
     operands: Operands::AtLeast(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(inspect_all(session, flags, &[Kind::Socket])),
     ..Command::DEFAULT
 };
@@ -88,7 +83,6 @@ static REMOVE: Command = Command {
     summary: "Remove limited sockets and close their connections",
     examples: &[("socket rm ci", "Revoke a socket")],
     operands: Operands::AtLeast(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(remove(session, flags)),
     ..Command::DEFAULT
 };

@@ -6,15 +6,15 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_base::units::human_size;
-use isopod_docker_types::{Volume, VolumeCreateRequest, VolumeListResponse, VolumesPruneReport};
+use isopod_docker_types::{Volume, VolumeCreateRequest, VolumeListResponse};
 
 use crate::args::{Flag, Parsed, boolean, list, text, typed};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{Columns, Listing, format_flags, print_rows, stderr, stdout};
-use crate::prompt::confirm;
 use crate::session::{Session, answered};
 use crate::system::{Kind, inspect_all};
 use crate::template::Value;
+use isopod_client::api::optional;
 use isopod_client::{Payload, filters, query, segment};
 
 static CREATE_FLAGS: &[Flag] = &[text("driver", 'd', "Volume driver").default("local")];
@@ -38,15 +38,9 @@ static INSPECT_FLAGS: &[Flag] = &[
 
 static REMOVE_FLAGS: &[Flag] = &[boolean("force", 'f', "Ignore volumes that do not exist")];
 
-static PRUNE_FLAGS: &[Flag] = &[
-    boolean("all", 'a', "Remove named volumes too"),
-    typed("filter", ' ', "filter", "Filter, e.g. label=a"),
-    boolean("force", 'f', "Do not prompt for confirmation"),
-];
-
 /// All of them.
 pub(crate) const COMMANDS: &[&Command] =
-    &[&CREATE, &CLONE, &SNAPSHOT, &LIST, &INSPECT, &REMOVE, &PRUNE];
+    &[&CREATE, &CLONE, &SNAPSHOT, &LIST, &INSPECT, &REMOVE, &crate::prune::VOLUMES];
 
 static CREATE: Command = Command {
     names: &["volume create"],
@@ -59,7 +53,6 @@ static CREATE: Command = Command {
     ],
     flags: &[CREATE_FLAGS, NEW_FLAGS],
     operands: Operands::AtMost(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(create(session, flags)),
     ..Command::DEFAULT
 };
@@ -90,12 +83,9 @@ static SNAPSHOT: Command = Command {
 
 static LIST: Command = Command {
     names: &["volume ls", "volume list"],
-    usage: "[OPTIONS]",
     summary: "List volumes",
     examples: &[("volume ls --filter dangling=true", "List unused volumes")],
     flags: &[LIST_FLAGS, &FORMAT],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(list_volumes(session, flags)),
     ..Command::DEFAULT
 };
@@ -121,18 +111,6 @@ static REMOVE: Command = Command {
     operands: Operands::AtLeast(1),
     complete: Names::Volumes,
     run: |session, flags| Box::pin(remove(session, flags)),
-    ..Command::DEFAULT
-};
-
-static PRUNE: Command = Command {
-    names: &["volume prune"],
-    usage: "[OPTIONS]",
-    summary: "Remove unused volumes",
-    examples: &[("volume prune -af", "Remove all unused volumes, including named ones")],
-    flags: &[PRUNE_FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
-    run: |session, flags| Box::pin(prune(session, flags)),
     ..Command::DEFAULT
 };
 
@@ -162,7 +140,7 @@ async fn create(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 async fn copy(session: Rc<Session>, flags: Parsed, read_only: bool) -> Result<i32> {
     let mut body = request(&flags);
     // The engine would answer with the one that it has, and an old copy would pass for a new one.
-    if session.client.get::<Volume>(&format!("/volumes/{}", segment(&body.name))).await.is_ok() {
+    if optional(session.client.volumes().inspect(&body.name).await)?.is_some() {
         bail!("volume {} exists: choose another name, or remove it first", body.name);
     }
     body.driver_opts.insert("from".into(), flags.operands[0].clone());
@@ -262,38 +240,4 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     Ok(code)
-}
-
-async fn prune(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let all = flags.on("all");
-    if !flags.on("force") {
-        confirm(match all {
-            true => {
-                "WARNING! This will remove all local volumes not used by at least one container."
-            }
-            false => {
-                "WARNING! This will remove anonymous local volumes not used by at least one container."
-            }
-        })?;
-    }
-    let freed = prune_volumes(&session, all, flags.list("filter")).await?;
-    writeln!(stdout(), "Total reclaimed space: {}", human_size(freed))
-        .context("write to standard output")?;
-    Ok(0)
-}
-
-/// Removes unused volumes and names them; returns the bytes freed.
-pub(crate) async fn prune_volumes(session: &Session, all: bool, wanted: &[String]) -> Result<u64> {
-    let mut wanted = wanted.to_vec();
-    if all {
-        wanted.push("all=true".to_owned());
-    }
-    let path = format!("/volumes/prune{}", query(&[("filters", &filters(&wanted))]));
-    let report: VolumesPruneReport =
-        session.client.json(Method::POST, &path, Payload::Empty).await?;
-    if !report.volumes_deleted.is_empty() {
-        let list = report.volumes_deleted.join("\n");
-        writeln!(stdout(), "Deleted Volumes:\n{list}\n").context("write to standard output")?;
-    }
-    Ok(report.space_reclaimed)
 }

@@ -82,13 +82,7 @@ pub(crate) async fn post(
     auth: Option<String>,
 ) -> Result<Value> {
     let headers = Vec::from_iter(auth.map(|value| ("X-Registry-Auth", value)));
-    let response =
-        session.client().stream(Method::POST, path, &headers, Payload::json(body)?).await?;
-    let mut body = response.into_body();
-    let mut bytes = Vec::new();
-    while let Some(piece) = isopod_client::next_piece(&mut body).await? {
-        bytes.extend_from_slice(&piece);
-    }
+    let bytes = session.client().fetch(Method::POST, path, &headers, Payload::json(body)?).await?;
     Ok(serde_json::from_slice(&bytes).unwrap_or_default())
 }
 

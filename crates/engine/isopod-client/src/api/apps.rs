@@ -52,15 +52,7 @@ pub struct Lock {
 }
 
 impl Apps<'_> {
-    /// Returns all records. An engine that keeps no records has none.
-    pub async fn list(self) -> Result<Vec<Application>> {
-        match self.0.get(PATH).await {
-            Err(error) if is_unsupported(&error) => Ok(Vec::new()),
-            listed => listed,
-        }
-    }
-
-    /// Like [`Self::list`], but one damaged record does not hide the others.
+    /// Returns all records. A damaged one does not hide the others, and dockerd has none.
     pub async fn list_readable(self) -> Result<Listing> {
         let entries: Vec<Entry> = match self.0.get(&format!("{PATH}?partial=1")).await {
             Err(error) if is_unsupported(&error) => Vec::new(),

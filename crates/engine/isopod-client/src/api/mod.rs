@@ -19,7 +19,7 @@ use isopod_docker_types::{EventMessage, Filters, Info, Version};
 pub use container_list::ContainerList;
 pub use containers::{Containers, LogOptions, RemoveOptions};
 pub use exec::Execs;
-pub use images::{BuildOptions, Images};
+pub use images::Images;
 pub use networks::Networks;
 pub use proxy::{Proxy, ProxyCertificate, ProxyRoute, ProxySettings, ProxyStatus};
 pub use streams::{Documents, Output, OutputStream, Progress};
@@ -43,7 +43,7 @@ impl Client {
         Execs(self)
     }
 
-    /// Returns the calls on images, builds included.
+    /// Returns the calls on images.
     pub fn images(&self) -> Images<'_> {
         Images(self)
     }

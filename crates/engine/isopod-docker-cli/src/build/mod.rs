@@ -7,17 +7,16 @@ mod inputs;
 mod key_agent;
 mod listing;
 mod output;
-mod prune;
 mod request;
 mod run;
 mod transfer;
 
 use crate::args::{Flag, boolean, list, text, typed};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::container::check;
 
 /// All of them.
-pub(crate) const COMMANDS: &[&Command] = &[&BUILD, &prune::PRUNE];
+pub(crate) const COMMANDS: &[&Command] = &[&BUILD, &crate::prune::BUILD_CACHE];
 
 static FLAGS: &[Flag] = &[
     list("add-host", ' ', "Add a host-to-IP mapping for RUN (HOST:IP)").check(check::extra_host),
@@ -101,7 +100,6 @@ static BUILD: Command = Command {
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(run::build(session, flags)),
     ..Command::DEFAULT
 };

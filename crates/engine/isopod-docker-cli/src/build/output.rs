@@ -11,7 +11,8 @@ use serde_json::json;
 use crate::container::{Unpack, receive};
 use crate::image::save_to;
 use crate::session::Session;
-use isopod_client::{Payload, image_path, query, segment};
+use isopod_client::api::RemoveOptions;
+use isopod_client::{Payload, query, segment};
 
 /// An output's format and destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -158,8 +159,11 @@ async fn export(session: &Session, image: &str, platform: &str, output: &Output)
     let container = segment(&created.id);
     let destination = Some(output.destination.as_str()).filter(|path| *path != "-");
     let outcome = files(session, &container, output, destination).await;
-    let path = format!("/containers/{container}?force=1&v=1");
-    let removed = session.client.call(Method::DELETE, &path, Payload::Empty).await;
+    let removed = session
+        .client
+        .containers()
+        .remove(&created.id, RemoveOptions { force: true, volumes: true })
+        .await;
     outcome?;
     Ok(removed?)
 }
@@ -188,11 +192,9 @@ async fn files(
 
 /// Removes an image that nobody asked to be kept, if nothing else knows it.
 pub(super) async fn forget(session: &Session, image: &str) -> Result<()> {
-    let path = format!("/images/{}/json", image_path(image));
-    let known: isopod_docker_types::ImageInspect = session.client.get(&path).await?;
-    if known.repo_tags.is_empty() {
-        let path = format!("/images/{}", image_path(image));
-        session.client.call(Method::DELETE, &path, Payload::Empty).await?;
+    let images = session.client.images();
+    if images.inspect(image).await?.repo_tags.is_empty() {
+        images.remove(image, false).await?;
     }
     Ok(())
 }

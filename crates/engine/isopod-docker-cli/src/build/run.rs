@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use http::Method;
-use isopod_docker_types::{BUILD_EVENT_ID, BuildEvent, ImageInspect, JsonMessage};
+use isopod_docker_types::{BUILD_EVENT_ID, BuildEvent, JsonMessage};
 use isopod_dockerfile::transfer::{CALL_ID, Call};
 
 use super::bundle;
@@ -19,9 +19,8 @@ use crate::args::Parsed;
 use crate::container::Unpack;
 use crate::image::{all_credentials, load_directory, push_image};
 use crate::output::{Out, stderr, stdout};
-use crate::reference::split_tag;
 use crate::session::Session;
-use isopod_client::{JsonLines, Payload, image_path, query};
+use isopod_client::{JsonLines, Payload};
 
 /// The result of a build.
 struct Built {
@@ -97,8 +96,7 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         if platforms.len() > 1 || !options.is_empty() {
             // The build reported a manifest or index, to which compressing for the push may have
             // given another digest.
-            let path = format!("/images/{}/json", image_path(&tags[0]));
-            let image: ImageInspect = session.client.get(&path).await?;
+            let image = session.client.images().inspect(&tags[0]).await?;
             let digest = image.repo_digests.iter().find_map(|name| name.split_once('@'));
             built.id = digest.map_or(image.id.as_str(), |(_, digest)| digest).to_owned();
         }
@@ -217,30 +215,23 @@ async fn export_cache(session: &Session, built: &Built, kept: &CacheTarget) -> R
     let Some(name) = &kept.whole else {
         return export_steps(session, built, &kept.place).await;
     };
-    let path = format!("/images/{}", image_path(name));
     let exported = match &kept.place {
         Place::Directory(directory) => {
-            let image: ImageInspect = session.client.get(&format!("{path}/json")).await?;
+            let image = session.client.images().inspect(name).await?;
             export_directory(session, &image.id, directory).await
         }
         _ => push_image(session, name, true).await,
     };
-    let removed = session.client.call(Method::DELETE, &path, Payload::Empty).await;
+    let removed = session.client.images().remove(name, false).await;
     exported?;
-    Ok(removed?)
+    Ok(removed.map(drop)?)
 }
 
 async fn export_steps(session: &Session, built: &Built, place: &Place) -> Result<()> {
     match place {
         Place::Inline => Ok(()),
         Place::Image(name) => {
-            let (repository, tag) = split_tag(name);
-            let path = format!(
-                "/images/{}/tag{}",
-                image_path(&built.id),
-                query(&[("repo", repository), ("tag", tag)])
-            );
-            session.client.call(Method::POST, &path, Payload::Empty).await?;
+            session.client.images().tag(&built.id, name).await?;
             push_image(session, name, true).await
         }
         Place::Directory(path) => export_directory(session, &built.id, path).await,

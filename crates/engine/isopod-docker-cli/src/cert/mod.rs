@@ -13,7 +13,7 @@ use isopod_certificates::{Authority, Description, Purpose, Request};
 use isopod_tls::{SERVER_DIRECTORY, SideFiles};
 
 use crate::args::{Flag, Parsed, text, typed};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::output::stdout;
 use crate::session::Session;
 use files::{Made, install, replace_certificate};
@@ -50,7 +50,6 @@ static CREATE: Command = Command {
     ],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, DAYS_FLAGS, CREATE_FLAGS],
     operands: Operands::AtLeast(0),
-    complete: Names::Files,
     run: |session, flags| Box::pin(async move { create(&session, &flags) }),
     ..Command::DEFAULT
 };
@@ -63,20 +62,16 @@ static CLIENT: Command = Command {
     examples: &[("cert client alice ./alice", "Create a certificate for alice")],
     flags: &[DIRECTORY_FLAGS, DAYS_FLAGS],
     operands: Operands::Exactly(2),
-    complete: Names::Files,
     run: |_session, flags| Box::pin(async move { client(&flags) }),
     ..Command::DEFAULT
 };
 
 static RENEW: Command = Command {
     names: &["cert renew"],
-    usage: "[OPTIONS]",
     summary: "Renew the server and client certificates",
     details: "Names and keys are kept. Restart the engine to load the new certificates.",
     examples: &[("cert renew", "Renew before the expiry that 'cert show' prints")],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, DAYS_FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(async move { renew(&session, &flags) }),
     ..Command::DEFAULT
 };

@@ -10,7 +10,7 @@ use isopod_tls::SideFiles;
 
 use super::{CLIENT_FLAGS, DIRECTORY_FLAGS, client_directory, directory};
 use crate::args::{Flag, Parsed};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::output::{Columns, Listing, format_flags, print_rows};
 use crate::session::Session;
 use crate::template::Value;
@@ -27,7 +27,6 @@ pub(super) static SHOW: Command = Command {
     ],
     flags: &[DIRECTORY_FLAGS, CLIENT_FLAGS, &FORMAT],
     operands: Operands::AtLeast(0),
-    complete: Names::Files,
     run: |session, flags| Box::pin(async move { show(&session, &flags) }),
     ..Command::DEFAULT
 };

@@ -40,11 +40,6 @@ pub(super) fn attach_path(id: &str, options: &[(&str, bool)], detach_keys: &str)
     format!("/containers/{}/attach{}", segment(id), query(&pairs))
 }
 
-/// The container's document.
-pub(super) async fn inspect(session: &Session, name: &str) -> Result<ContainerInspect> {
-    Ok(session.client.get(&format!("/containers/{}/json", segment(name))).await?)
-}
-
 /// The error of a session that the user left by the detach keys.
 pub(super) fn left() -> anyhow::Error {
     Exit::error(1, "read escape sequence")
@@ -54,7 +49,7 @@ async fn attach(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     let detach_keys = session.detach_keys(flags.get("detach-keys"))?;
     DetachKeys::parse(&detach_keys)?;
-    let container = inspect(&session, name).await?;
+    let container = session.client.containers().inspect(name).await?;
     check_state(&container)?;
     let tty = container.config.tty;
     check_input(!flags.on("no-stdin"), tty)?;
@@ -68,7 +63,7 @@ async fn attach(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     );
     let stream = session.client.hijack(&path, Payload::Empty).await?;
     // It may have stopped in between, and would then never close the stream.
-    check_state(&inspect(&session, &id).await?)?;
+    check_state(&session.client.containers().inspect(&id).await?)?;
     let mut impatience = match flags.off("sig-proxy") || tty {
         true => None,
         false => Some(forward_signals(&session, &id)?),

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use anyhow::Result;
 use http::Method;
-use isopod_docker_types::{ExecCreateRequest, ExecInspect, ExecStartRequest, IdResponse};
+use isopod_docker_types::{ExecCreateRequest, ExecStartRequest};
 
-use super::attach::{inspect, left};
+use super::attach::left;
 use super::terminal::{Resized, check_input, console_size, follow_size};
 use super::values::{check, environment};
 use crate::args::{Flag, Parsed, boolean, list, text};
@@ -81,11 +81,10 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     if let Err(no_terminal) = check_input(body.attach_stdin, tty) {
         // That there is no such container is the more useful thing to know.
-        inspect(&session, container).await?;
+        session.client.containers().inspect(container).await?;
         return Err(no_terminal);
     }
-    let path = format!("/containers/{}/exec", segment(container));
-    let id = session.client.post::<IdResponse>(&path, &body).await?.id;
+    let id = session.client.execs().create(container, &body).await?;
     let start = ExecStartRequest { detach: !attached, tty, console_size };
     let path = format!("/exec/{}/start", segment(&id));
     if !attached {
@@ -100,6 +99,6 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if attached.run(stream).await? == Ended::Detached {
         return Err(left());
     }
-    let ended: ExecInspect = session.client.get(&format!("/exec/{}/json", segment(&id))).await?;
+    let ended = session.client.execs().inspect(&id).await?;
     Ok(ended.exit_code.and_then(|code| i32::try_from(code).ok()).unwrap_or(0))
 }

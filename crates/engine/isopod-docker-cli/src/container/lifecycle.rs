@@ -127,8 +127,7 @@ pub(super) static RENAME: Command = Command {
     run: |session, flags| {
         Box::pin(async move {
             let (old, new) = (flags.operands[0].trim(), flags.operands[1].trim());
-            let path = format!("/containers/{}/rename{}", segment(old), query(&[("name", new)]));
-            if let Err(error) = session.client.call(Method::POST, &path, Payload::Empty).await {
+            if let Err(error) = session.client.containers().rename(old, new).await {
                 let error = isopod_base::chain(&error);
                 return Err(anyhow!("{error}\nError: failed to rename container named {old}"));
             }

@@ -9,7 +9,7 @@ use isopod_base::units::human_size_digits;
 use isopod_docker_types::{ContainerSummary, Port};
 
 use crate::args::{Flag, Parsed, boolean, typed};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::Command;
 use crate::output::{
     Columns, Listing, ago, check_rows, ellipsis, format_flags, go_quote, local_time, print_rows,
     short_id, stdout,
@@ -32,7 +32,6 @@ static FORMAT: [Flag; 2] = format_flags();
 
 pub(super) static LIST: Command = Command {
     names: &["container ls", "container list", "container ps", "ps"],
-    usage: "[OPTIONS]",
     summary: "List containers",
     examples: &[
         ("ps", "List running containers"),
@@ -40,8 +39,6 @@ pub(super) static LIST: Command = Command {
         ("ps --format 'table {{.Names}}\\t{{.Status}}'", "Choose the columns"),
     ],
     flags: &[FLAGS, &FORMAT],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(list(session, flags)),
     ..Command::DEFAULT
 };

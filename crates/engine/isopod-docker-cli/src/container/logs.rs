@@ -6,7 +6,6 @@ use std::rc::Rc;
 use anyhow::{Context, Result};
 use http::{Method, header};
 
-use super::attach::inspect;
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::stdout;
@@ -65,7 +64,7 @@ async fn logs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind == "application/vnd.docker.multiplexed-stream");
     // Older engines call both kinds raw: then the container tells.
-    let raw = !framed && inspect(&session, name).await?.config.tty;
+    let raw = !framed && session.client.containers().inspect(name).await?.config.tty;
     let mut body = response.into_body();
     let mut sink = Sink::new(raw);
     while let Some(piece) = next_piece(&mut body).await? {

@@ -12,7 +12,6 @@ mod logs;
 mod networks;
 mod options;
 mod ports;
-mod prune;
 mod run;
 mod show;
 mod start;
@@ -29,7 +28,6 @@ pub(crate) use list::CONTAINER_COLUMNS;
 pub use list::container_row;
 pub(crate) use local_tar::{Pieces, Unpack, receive};
 pub use ports::published;
-pub(crate) use prune::prune_containers;
 pub(crate) use values::{check, environment, extra_host, ulimit};
 pub use volumes::bind_specs;
 pub(crate) use volumes::mount;
@@ -60,5 +58,5 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &filesystem::DIFF,
     &filesystem::COMMIT,
     &filesystem::EXPORT,
-    &prune::PRUNE,
+    &crate::prune::CONTAINERS,
 ];

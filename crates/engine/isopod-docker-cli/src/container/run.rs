@@ -4,7 +4,6 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow};
-use http::Method;
 use isopod_docker_types::ContainerCreateRequest;
 
 use super::attach::attach_path;
@@ -18,7 +17,7 @@ use crate::output::stdout;
 use crate::session::{Exit, Session};
 use crate::stream::{Attached, Ended};
 use crate::terminal::{DetachKeys, forward_signals};
-use isopod_client::{Payload, segment};
+use isopod_client::Payload;
 
 static RUN_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run in the background and print the container ID"),
@@ -78,15 +77,15 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if config.attach_stdin || config.attach_stdout || config.attach_stderr {
         attached(&session, &flags, &body, &id, detach_keys).await
     } else {
-        start(&session, &id).await.map_err(|error| failed(&session, "run", error))?;
+        session
+            .client
+            .containers()
+            .start(&id)
+            .await
+            .map_err(|error| failed(&session, "run", error.into()))?;
         writeln!(stdout(), "{id}").context("write to standard output")?;
         Ok(0)
     }
-}
-
-async fn start(session: &Session, id: &str) -> Result<()> {
-    let path = format!("/containers/{}/start", segment(id));
-    Ok(session.client.call(Method::POST, &path, Payload::Empty).await?)
 }
 
 async fn attached(
@@ -117,12 +116,12 @@ async fn attached(
     // could report success for a container whose output was attached to the dead one.
     let waiting = Waiting::begin(session, id, condition).await?;
     let stream = session.client.hijack(&path, Payload::Empty).await?;
-    if let Err(error) = start(session, id).await {
+    if let Err(error) = session.client.containers().start(id).await {
         if removed {
             // The engine cleans up; what is left then is only the error.
             let _ = waiting.end().await;
         }
-        return Err(failed(session, "run", error));
+        return Err(failed(session, "run", error.into()));
     }
     if config.tty {
         follow_size(session, Resized::Container(id.to_owned()), false)?;

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_docker_types::ContainerTopResponse;
 
-use super::attach::inspect;
 use crate::args::{Flag, Parsed, boolean, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{align_from, stdout};
@@ -71,7 +70,7 @@ async fn top(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn port(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
-    let container = inspect(&session, name).await?;
+    let container = session.client.containers().inspect(name).await?;
     let ports = &container.network_settings.ports;
     let mut lines = vec![];
     let address = |ip: &str, port: &str| match ip.contains(':') {

@@ -4,9 +4,8 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow};
-use http::Method;
 
-use super::attach::{attach_path, inspect, left};
+use super::attach::{attach_path, left};
 use super::terminal::{Resized, check_input, follow_size};
 use super::wait::Waiting;
 use crate::args::{Flag, Parsed, boolean, text};
@@ -15,7 +14,7 @@ use crate::output::{stderr, stdout};
 use crate::session::Session;
 use crate::stream::{Attached, Ended};
 use crate::terminal::{DetachKeys, forward_signals};
-use isopod_client::{Payload, segment};
+use isopod_client::Payload;
 
 static FLAGS: &[Flag] = &[
     boolean("attach", 'a', "Attach standard output and error, and forward signals"),
@@ -39,11 +38,6 @@ pub(super) static START: Command = Command {
     ..Command::DEFAULT
 };
 
-async fn begin(session: &Session, name: &str) -> Result<()> {
-    let path = format!("/containers/{}/start", segment(name));
-    Ok(session.client.call(Method::POST, &path, Payload::Empty).await?)
-}
-
 async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if flags.on("attach") || flags.on("interactive") {
         let [name] = flags.operands.as_slice() else {
@@ -53,10 +47,10 @@ async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
     let mut failed = vec![];
     for name in &flags.operands {
-        match begin(&session, name).await {
+        match session.client.containers().start(name).await {
             Ok(()) => writeln!(stdout(), "{name}").context("write to standard output")?,
             Err(error) => {
-                writeln!(stderr(), "{}", isopod_base::chain(error.as_ref()))
+                writeln!(stderr(), "{}", isopod_base::chain(&error))
                     .context("write to standard error")?;
                 failed.push(name.as_str());
             }
@@ -71,7 +65,7 @@ async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 async fn start_attached(session: &Rc<Session>, flags: &Parsed, name: &str) -> Result<i32> {
     let detach_keys = session.detach_keys(flags.get("detach-keys"))?;
     DetachKeys::parse(&detach_keys)?;
-    let container = inspect(session, name).await?;
+    let container = session.client.containers().inspect(name).await?;
     let (id, tty) = (container.id, container.config.tty);
     let stdin = flags.on("interactive") && container.config.open_stdin;
     check_input(stdin, tty)?;
@@ -85,7 +79,7 @@ async fn start_attached(session: &Rc<Session>, flags: &Parsed, name: &str) -> Re
     // As in `run`, the wait comes first, so that it fails if the engine with the streams dies.
     let waiting = Waiting::begin(session, &id, condition).await?;
     let stream = session.client.hijack(&path, Payload::Empty).await?;
-    begin(session, &id).await?;
+    session.client.containers().start(&id).await?;
     if tty {
         follow_size(session, Resized::Container(id), false)?;
     }

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow};
-use isopod_docker_types::{UpdateRequest, UpdateResponse};
+use isopod_docker_types::UpdateRequest;
 
 use super::lifecycle::each;
 use super::options::{LIMITS, limits, restart_policy};
@@ -13,7 +13,6 @@ use crate::args::{Flag, Parsed, list, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{stderr, stdout};
 use crate::session::Session;
-use isopod_client::segment;
 
 static FLAGS: &[Flag] = &[
     text("restart", ' ', "Restart policy: no, on-failure[:MAX], always or unless-stopped"),
@@ -50,8 +49,7 @@ async fn update(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     each(&session, flags.operands, move |session, name| {
         let body = body.clone();
         async move {
-            let path = format!("/containers/{}/update", segment(&name));
-            let answer: UpdateResponse = session.client.post(&path, &body).await?;
+            let answer = session.client.containers().update(&name, &body).await?;
             for warning in answer.warnings {
                 writeln!(stderr(), "{warning}").context("write to standard error")?;
             }

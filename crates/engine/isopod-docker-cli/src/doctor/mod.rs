@@ -18,20 +18,18 @@ use isopod_network::Severity;
 use serde::{Deserialize, Serialize};
 
 use crate::args::{Parsed, text};
-use crate::commands::{Command, Operands};
+use crate::commands::Command;
 use crate::output::stdout;
 use crate::session::Session;
 
 pub(crate) static DOCTOR: Command = Command {
     names: &["system doctor", "doctor"],
-    usage: "[OPTIONS]",
     summary: "Check this host for problems and show how to fix them",
     details: "Checks the kernel, cgroups, overlayfs, AppArmor, subordinate ids, systemd, the \
               firewall and DNS\nfor the calling user, and on a node the paths to other nodes.\nExits with 1 if a check reports an error, \
               else with 0.",
     examples: &[("doctor", "Check this host"), ("doctor -o json", "Print the results as JSON")],
     flags: &[&[text("output", 'o', "Output format: json or table")]],
-    operands: Operands::None,
     run: |session, flags| Box::pin(doctor(session, flags)),
     ..Command::DEFAULT
 };

@@ -35,13 +35,10 @@ static IMPORT_FLAGS: &[Flag] = &[
 
 pub(super) static LOAD: Command = Command {
     names: &["image load", "load"],
-    usage: "[OPTIONS]",
     summary: "Load images from an archive",
     details: "Archives of 'docker save' and OCI image layouts are read, compressed or not.",
     examples: &[("load -i app.tar", "Load a file")],
     flags: &[LOAD_FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(load(session, flags)),
     ..Command::DEFAULT
 };
@@ -77,7 +74,6 @@ pub(super) static IMPORT: Command = Command {
     ],
     flags: &[IMPORT_FLAGS],
     operands: Operands::AtLeast(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(import(session, flags)),
     ..Command::DEFAULT
 };

@@ -10,7 +10,7 @@ use isopod_docker_types::ImageDeleteItem;
 use crate::args::{Flag, Parsed, boolean, list, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{stderr, stdout};
-use crate::reference::{check, split_tag};
+use crate::reference::check;
 use crate::session::{Session, answered};
 use crate::system::{Kind, inspect_all};
 use isopod_client::{Payload, image_path, query};
@@ -54,16 +54,10 @@ pub(super) static TAG: Command = Command {
                     "Error parsing reference: {target:?} is not a valid repository/tag: {error}"
                 )
             })?;
-            let (repository, tag) = split_tag(&flags.operands[1]);
             if flags.operands[1].contains('@') {
                 bail!("refusing to create a tag with a digest reference");
             }
-            let path = format!(
-                "/images/{}/tag{}",
-                image_path(&flags.operands[0]),
-                query(&[("repo", repository), ("tag", tag)])
-            );
-            session.client.call(Method::POST, &path, Payload::Empty).await?;
+            session.client.images().tag(&flags.operands[0], &flags.operands[1]).await?;
             Ok(0)
         })
     },

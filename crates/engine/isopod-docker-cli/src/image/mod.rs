@@ -5,7 +5,6 @@ mod auth;
 mod history;
 mod list;
 mod manage;
-mod prune;
 mod transfer;
 
 use crate::commands::Command;
@@ -14,7 +13,6 @@ pub(crate) use archive::{load_directory, save_to};
 pub use auth::auth_header;
 pub(crate) use auth::{DEFAULT_REGISTRY, all_credentials, forget_credentials, store_credentials};
 pub(crate) use list::{IMAGE_COLUMNS, image_rows};
-pub(crate) use prune::prune_images;
 pub use transfer::pull_image;
 pub(crate) use transfer::push_image;
 
@@ -30,5 +28,5 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &manage::TAG,
     &manage::INSPECT,
     &history::HISTORY,
-    &prune::PRUNE,
+    &crate::prune::IMAGES,
 ];

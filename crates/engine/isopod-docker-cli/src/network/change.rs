@@ -1,22 +1,16 @@
-//! `network connect`, `disconnect`, `rm` and `prune`.
+//! `network connect`, `disconnect` and `rm`.
 
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
-use http::Method;
-use isopod_docker_types::{
-    EndpointIpamConfig, EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest,
-    NetworksPruneReport,
-};
+use isopod_docker_types::{EndpointIpamConfig, EndpointSettings};
 
 use super::create::pairs;
-use crate::args::{Flag, Parsed, boolean, list, text, typed};
+use crate::args::{Flag, Parsed, boolean, list, text};
 use crate::commands::{Command, Names, Operands};
 use crate::output::{stderr, stdout};
-use crate::prompt::confirm;
 use crate::session::{Session, answered};
-use isopod_client::{Payload, filters, query, segment};
 
 static CONNECT_FLAGS: &[Flag] = &[
     list("alias", ' ', "Network-scoped alias for the container").named("strings"),
@@ -34,11 +28,6 @@ static DISCONNECT_FLAGS: &[Flag] =
 
 static REMOVE_FLAGS: &[Flag] =
     &[boolean("force", 'f', "Do not fail if the network does not exist")];
-
-static PRUNE_FLAGS: &[Flag] = &[
-    typed("filter", ' ', "filter", "Filter networks, such as until=24h"),
-    boolean("force", 'f', "Do not prompt for confirmation"),
-];
 
 pub(super) static CONNECT: Command = Command {
     names: &["network connect"],
@@ -76,18 +65,6 @@ pub(super) static REMOVE: Command = Command {
     ..Command::DEFAULT
 };
 
-pub(super) static PRUNE: Command = Command {
-    names: &["network prune"],
-    usage: "[OPTIONS]",
-    summary: "Remove all unused networks",
-    examples: &[("network prune -f", "Prune without a prompt")],
-    flags: &[PRUNE_FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
-    run: |session, flags| Box::pin(prune(session, flags)),
-    ..Command::DEFAULT
-};
-
 fn operand(flags: &Parsed, at: usize) -> String {
     flags.operands.get(at).cloned().unwrap_or_default()
 }
@@ -110,17 +87,16 @@ async fn connect(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             .with_context(|| format!("invalid gw-priority: {priority}"))?,
         ..EndpointSettings::default()
     };
-    let body =
-        NetworkConnectRequest { container: operand(&flags, 1), endpoint_config: Some(settings) };
-    let path = format!("/networks/{}/connect", segment(&operand(&flags, 0)));
-    session.client.call(Method::POST, &path, Payload::json(&body)?).await?;
+    session.client.networks().connect(&operand(&flags, 0), &operand(&flags, 1), settings).await?;
     Ok(0)
 }
 
 async fn disconnect(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let body = NetworkDisconnectRequest { container: operand(&flags, 1), force: flags.on("force") };
-    let path = format!("/networks/{}/disconnect", segment(&operand(&flags, 0)));
-    session.client.call(Method::POST, &path, Payload::json(&body)?).await?;
+    session
+        .client
+        .networks()
+        .disconnect(&operand(&flags, 0), &operand(&flags, 1), flags.on("force"))
+        .await?;
     Ok(0)
 }
 
@@ -128,8 +104,7 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let force = flags.on("force");
     let mut code = 0;
     for name in &flags.operands {
-        let path = format!("/networks/{}", segment(name));
-        match session.client.call(Method::DELETE, &path, Payload::Empty).await {
+        match session.client.networks().remove(name).await {
             Err(error) if !(force && answered(&error, 404)) => {
                 code = 1;
                 writeln!(stderr(), "{}", isopod_base::chain(&error))
@@ -140,26 +115,4 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     Ok(code)
-}
-
-async fn prune(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    if !flags.on("force") {
-        confirm(
-            "WARNING! This will remove all custom networks not used by at least one container.",
-        )?;
-    }
-    prune_networks(&session, flags.list("filter")).await?;
-    Ok(0)
-}
-
-/// Removes unused networks and names them.
-pub(crate) async fn prune_networks(session: &Session, wanted: &[String]) -> Result<()> {
-    let path = format!("/networks/prune{}", query(&[("filters", &filters(wanted))]));
-    let report: NetworksPruneReport =
-        session.client.json(Method::POST, &path, Payload::Empty).await?;
-    if !report.networks_deleted.is_empty() {
-        let list = report.networks_deleted.join("\n");
-        writeln!(stdout(), "Deleted Networks:\n{list}\n").context("write to standard output")?;
-    }
-    Ok(())
 }

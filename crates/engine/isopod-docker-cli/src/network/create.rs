@@ -10,7 +10,7 @@ use isopod_base::Cidr;
 use isopod_docker_types::{Ipam, IpamConfig, NetworkCreateRequest, NetworkCreateResponse};
 
 use crate::args::{Flag, Parsed, boolean, list, switch_on, text};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::output::{stderr, stdout};
 use crate::session::Session;
 
@@ -48,7 +48,6 @@ pub(super) static CREATE: Command = Command {
     ],
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(create(session, flags)),
     ..Command::DEFAULT
 };

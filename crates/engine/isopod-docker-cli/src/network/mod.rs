@@ -3,8 +3,6 @@
 mod change;
 mod create;
 
-pub(crate) use change::prune_networks;
-
 use std::io::Write;
 use std::rc::Rc;
 
@@ -40,18 +38,15 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &change::DISCONNECT,
     &INSPECT,
     &LIST,
-    &change::PRUNE,
+    &crate::prune::NETWORKS,
     &change::REMOVE,
 ];
 
 static LIST: Command = Command {
     names: &["network ls", "network list"],
-    usage: "[OPTIONS]",
     summary: "List networks",
     examples: &[("network ls", "List networks")],
     flags: &[LIST_FLAGS, &FORMAT],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(list(session, flags)),
     ..Command::DEFAULT
 };

@@ -15,7 +15,7 @@ use isopod_client::api::{ProxyRoute, ProxySettings, ProxyStatus};
 use isopod_command::output::sanitize;
 
 use crate::args::{Flag, Parsed, boolean, text, typed};
-use crate::commands::{Command, Operands};
+use crate::commands::Command;
 use crate::output::{Columns, Listing, format_flags, print_rows, stderr, stdout};
 use crate::session::{Session, answered, open_error};
 use crate::template::Value;
@@ -63,25 +63,21 @@ static AUTHORITY: Command = Command {
     names: &["proxy ca"],
     summary: "Print the certificate of the private CA",
     examples: &[("proxy ca >isopod-ca.crt", "Save it, for a browser to trust")],
-    operands: Operands::None,
     run: |session, _| Box::pin(print_authority(session)),
     ..Command::DEFAULT
 };
 
 static LIST: Command = Command {
     names: &["proxy ls", "proxy list"],
-    usage: "[OPTIONS]",
     summary: "List the routes, their certificates and their problems",
     examples: &[("proxy ls", "Show which container serves which URL")],
     flags: &[&FORMAT],
-    operands: Operands::None,
     run: |session, flags| Box::pin(list(session, flags)),
     ..Command::DEFAULT
 };
 
 static SET: Command = Command {
     names: &["proxy set"],
-    usage: "[OPTIONS]",
     summary: "Change the proxy's settings, and print them",
     details: "The engine runs the proxy while a service has a domain under x-isopod, and remembers \
               these settings. An empty value resets one. Names such as app.localhost get \
@@ -91,7 +87,6 @@ static SET: Command = Command {
         ("proxy set --http-port 8080 --https-port 8443", "Listen on other ports"),
     ],
     flags: &[ACME_FLAGS, SET_FLAGS],
-    operands: Operands::None,
     run: |session, flags| Box::pin(set(session, flags)),
     ..Command::DEFAULT
 };

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use isopod_client::multiplex;
 use tokio::io::{stdin, stdout};
 
-use crate::commands::{Command, Operands};
+use crate::commands::Command;
 use crate::session::Session;
 
 pub(super) static DIAL_STDIO: Command = Command {
@@ -17,7 +17,6 @@ pub(super) static DIAL_STDIO: Command = Command {
               volumes on a rootless engine gets the system's engine, if its socket's group or \
               `sudo -n` allows that.",
     examples: &[("system dial-stdio", "Relay one connection to the engine")],
-    operands: Operands::None,
     run: |session, _| Box::pin(relay(session)),
     ..Command::DEFAULT
 };

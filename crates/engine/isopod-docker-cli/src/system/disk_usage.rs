@@ -11,7 +11,7 @@ use isopod_docker_types::{
 };
 
 use crate::args::{Flag, Parsed, boolean};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::Command;
 use crate::container::{CONTAINER_COLUMNS, container_row};
 use crate::image::{IMAGE_COLUMNS, image_rows};
 use crate::output::{Columns, Listing, ago, format_flags, print_rows, short_id, stdout};
@@ -25,12 +25,9 @@ static FORMAT: [Flag; 2] = format_flags();
 
 pub(super) static DISK_USAGE: Command = Command {
     names: &["system df", "df"],
-    usage: "[OPTIONS]",
     summary: "Show disk usage",
     examples: &[("df", "Show the totals"), ("df -v", "Show every image, container and volume")],
     flags: &[FLAGS, &FORMAT],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(disk_usage(session, flags)),
     ..Command::DEFAULT
 };

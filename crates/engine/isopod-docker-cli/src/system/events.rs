@@ -10,7 +10,7 @@ use isopod_docker_types::EventMessage;
 
 use super::timestamp_query;
 use crate::args::{Flag, Parsed, text, typed};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::Command;
 use crate::output::stdout;
 use crate::session::Session;
 use crate::template::{Mode, Template, Value};
@@ -26,7 +26,6 @@ static FLAGS: &[Flag] = &[
 
 pub(super) static EVENTS: Command = Command {
     names: &["system events", "events"],
-    usage: "[OPTIONS]",
     summary: "Stream events from the engine",
     examples: &[
         ("events --since 10m --until 0s", "Show the last ten minutes"),
@@ -36,8 +35,6 @@ pub(super) static EVENTS: Command = Command {
         ),
     ],
     flags: &[FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(events(session, flags)),
     ..Command::DEFAULT
 };

@@ -10,7 +10,7 @@ use isopod_base::units::binary_size;
 use isopod_docker_types::Info;
 
 use crate::args::{Flag, Parsed, text};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::Command;
 use crate::output::{Lookup, print_found, stderr, stdout};
 use crate::session::{Raw, Session};
 use isopod_client::Payload;
@@ -22,15 +22,12 @@ static FLAGS: &[Flag] = &[
 
 pub(super) static INFO: Command = Command {
     names: &["system info", "info"],
-    usage: "[OPTIONS]",
     summary: "Show system-wide information",
     examples: &[
         ("info", "Show everything"),
         ("info -f '{{.Driver}} {{.CgroupVersion}}'", "Show selected fields"),
     ],
     flags: &[FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(info(session, flags)),
     ..Command::DEFAULT
 };

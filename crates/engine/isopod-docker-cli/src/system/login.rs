@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use isopod_docker_types::{AuthConfig, AuthResponse};
 
 use crate::args::{Flag, Parsed, boolean, text};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::{Command, Operands};
 use crate::image::{DEFAULT_REGISTRY, forget_credentials, store_credentials};
 use crate::output::{stderr, stdout};
 use crate::session::Session;
@@ -27,7 +27,6 @@ pub(super) static LOGIN: Command = Command {
     examples: &[("login -u me --password-stdin localhost:5000 < token", "Log in with a token")],
     flags: &[LOGIN_FLAGS],
     operands: Operands::AtMost(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(login(session, flags)),
     ..Command::DEFAULT
 };
@@ -38,7 +37,6 @@ pub(super) static LOGOUT: Command = Command {
     summary: "Log out from a registry",
     examples: &[("logout localhost:5000", "Remove the stored credentials")],
     operands: Operands::AtMost(1),
-    complete: Names::Files,
     run: |session, flags| Box::pin(logout(session, flags)),
     ..Command::DEFAULT
 };

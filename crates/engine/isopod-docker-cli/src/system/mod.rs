@@ -6,7 +6,6 @@ mod events;
 mod info;
 mod inspect;
 mod login;
-mod prune;
 mod shutdown;
 mod time_query;
 mod version;
@@ -24,7 +23,7 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &crate::doctor::DOCTOR,
     &events::EVENTS,
     &disk_usage::DISK_USAGE,
-    &prune::PRUNE,
+    &crate::prune::SYSTEM,
     &shutdown::SHUTDOWN,
     &dial_stdio::DIAL_STDIO,
     &login::LOGIN,

@@ -10,7 +10,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::Deserialize;
 
 use crate::args::Parsed;
-use crate::commands::{Command, Operands};
+use crate::commands::Command;
 use crate::output::stdout;
 use crate::session::Session;
 use isopod_client::Endpoint;
@@ -21,7 +21,6 @@ pub(super) static SHUTDOWN: Command = Command {
     summary: "Stop the engine; containers keep running",
     details: "The next command starts it again. To upgrade, replace the binary and then run this.",
     examples: &[("system shutdown", "Stop the engine")],
-    operands: Operands::None,
     run: |session, flags| Box::pin(shutdown(session, flags)),
     ..Command::DEFAULT
 };

@@ -9,7 +9,7 @@ use http::Method;
 use isopod_docker_types::Version;
 
 use crate::args::{Flag, Parsed, text};
-use crate::commands::{Command, Names, Operands};
+use crate::commands::Command;
 use crate::identity::client_version;
 use crate::output::stdout;
 use crate::session::Session;
@@ -23,15 +23,12 @@ static FLAGS: &[Flag] = &[
 
 pub(super) static VERSION: Command = Command {
     names: &["version"],
-    usage: "[OPTIONS]",
     summary: "Show client and engine versions",
     examples: &[
         ("version", "Show the client and server versions"),
         ("version -f '{{.Server.Version}}'", "Show only the server version"),
     ],
     flags: &[FLAGS],
-    operands: Operands::None,
-    complete: Names::Files,
     run: |session, flags| Box::pin(version(session, flags)),
     ..Command::DEFAULT
 };

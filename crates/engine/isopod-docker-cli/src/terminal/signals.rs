@@ -3,12 +3,11 @@
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
-use http::Method;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::session::Session;
-use isopod_client::{Payload, query, segment};
+use isopod_client::segment;
 
 /// Signals that are passed on, by number and name. Those that the terminal or the kernel means
 /// for this process alone (CHLD, PIPE, URG) are not among them.
@@ -51,9 +50,8 @@ pub(crate) fn forward_signals(
                         let _ = impatience.try_send(());
                     }
                 }
-                let path = format!("/containers/{container}/kill{}", query(&[("signal", name)]));
                 // A container that is just starting or already gone cannot take it.
-                let _ = session.client.call(Method::POST, &path, Payload::Empty).await;
+                let _ = session.client.containers().kill(&container, name).await;
             }
         });
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use http::Method;
-use isopod_client::{Payload, image_path, next_piece};
+use isopod_client::{Payload, image_path};
 use isopod_command::Parsed;
 use serde_json::{Value, json};
 
@@ -44,12 +44,7 @@ async fn distribution(session: &Session, flags: &Parsed, image: &str) -> Result<
         headers.push(("X-Registry-Auth", session.registry_auth(image).await?));
     }
     let path = format!("/distribution/{}/json", image_path(image));
-    let response = session.client().stream(Method::GET, &path, &headers, Payload::Empty).await?;
-    let mut body = response.into_body();
-    let mut bytes = Vec::new();
-    while let Some(piece) = next_piece(&mut body).await? {
-        bytes.extend_from_slice(&piece);
-    }
+    let bytes = session.client().fetch(Method::GET, &path, &headers, Payload::Empty).await?;
     Ok(serde_json::from_slice(&bytes)?)
 }
 
