@@ -94,6 +94,17 @@ impl Output {
         }
     }
 
+    /// Shows a message that has no fields but its header, and whose simple form is one line.
+    pub(crate) fn confirm(
+        self,
+        name: &str,
+        message: &impl Message,
+        header: &Option<ResponseHeader>,
+        line: &str,
+    ) -> Result<(), Failure> {
+        self.message(name, message, header, |text| line!(text, "{line}"), |_| {})
+    }
+
     /// Shows an answer whose document is not the message.
     pub(crate) fn document(
         self,

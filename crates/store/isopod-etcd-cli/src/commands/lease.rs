@@ -51,13 +51,8 @@ pub(crate) async fn revoke(context: &Context) -> Result<(), Failure> {
     let client = context.client().await?;
     let revoked = context.call(|| client.lease_revoke(request)).await;
     let revoked = revoked.map_err(|failure| failure.within("failed to revoke lease ({})"))?;
-    context.output.message(
-        "LeaseRevokeResponse",
-        &revoked,
-        &revoked.header,
-        |text| line!(text, "lease {:016x} revoked", request.id),
-        |_| {},
-    )
+    let line = format!("lease {:016x} revoked", request.id);
+    context.output.confirm("LeaseRevokeResponse", &revoked, &revoked.header, &line)
 }
 
 pub(crate) async fn time_to_live(context: &Context) -> Result<(), Failure> {

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::failure::{ERROR, Failure, INTERRUPTED};
 use crate::flags::number_error;
 use crate::help::{API_VERSION, VERSION, complain};
-use crate::output::{line, write};
+use crate::output::write;
 
 pub(crate) async fn version(_: &Context) -> Result<(), Failure> {
     write(format!("etcdctl version: {VERSION}\nAPI version: {API_VERSION}\n").as_bytes())
@@ -108,13 +108,8 @@ pub(crate) async fn move_leader(context: &Context) -> Result<(), Failure> {
         }
         let request = MoveLeaderRequest { target_id };
         let moved = context.call(|| client.move_leader(request)).await?;
-        return context.output.message(
-            "MoveLeaderResponse",
-            &moved,
-            &moved.header,
-            |text| line!(text, "Leadership transferred from {leader:x} to {target_id:x}"),
-            |_| {},
-        );
+        let line = format!("Leadership transferred from {leader:x} to {target_id:x}");
+        return context.output.confirm("MoveLeaderResponse", &moved, &moved.header, &line);
     }
     let endpoints = context.endpoints().join(" ");
     Err(Failure::arguments(format!("no leader endpoint given at [{endpoints}]")))
@@ -143,11 +138,6 @@ async fn downgrade(
     let request = DowngradeRequest { action: action.into(), version: version.to_owned() };
     let client = context.client().await?;
     let done = context.call(|| client.downgrade(request.clone())).await?;
-    context.output.message(
-        "DowngradeResponse",
-        &done,
-        &done.header,
-        |text| line!(text, "Downgrade {name} success, cluster version {}", done.version),
-        |_| {},
-    )
+    let line = format!("Downgrade {name} success, cluster version {}", done.version);
+    context.output.confirm("DowngradeResponse", &done, &done.header, &line)
 }

@@ -139,13 +139,8 @@ pub(crate) async fn remove(context: &Context) -> Result<(), Failure> {
     let done = context.call(|| client.member_remove(request)).await?;
     let id = request.id;
     let cluster = cluster(&done.header);
-    context.output.message(
-        "MemberRemoveResponse",
-        &done,
-        &done.header,
-        |text| line!(text, "Member {id:16x} removed from cluster {cluster:16x}"),
-        |_| {},
-    )
+    let line = format!("Member {id:16x} removed from cluster {cluster:16x}");
+    context.output.confirm("MemberRemoveResponse", &done, &done.header, &line)
 }
 
 pub(crate) async fn update(context: &Context) -> Result<(), Failure> {
@@ -153,13 +148,8 @@ pub(crate) async fn update(context: &Context) -> Result<(), Failure> {
     let request = MemberUpdateRequest { id, peer_ur_ls: peer_urls(context)? };
     let client = context.client().await?;
     let done = context.call(|| client.member_update(request.clone())).await?;
-    context.output.message(
-        "MemberUpdateResponse",
-        &done,
-        &done.header,
-        |text| line!(text, "Member {id:16x} updated in cluster {:16x}", cluster(&done.header)),
-        |_| {},
-    )
+    let line = format!("Member {id:16x} updated in cluster {:16x}", cluster(&done.header));
+    context.output.confirm("MemberUpdateResponse", &done, &done.header, &line)
 }
 
 pub(crate) async fn promote(context: &Context) -> Result<(), Failure> {
@@ -168,11 +158,6 @@ pub(crate) async fn promote(context: &Context) -> Result<(), Failure> {
     let done = context.call(|| client.member_promote(request)).await?;
     let id = request.id;
     let cluster = cluster(&done.header);
-    context.output.message(
-        "MemberPromoteResponse",
-        &done,
-        &done.header,
-        |text| line!(text, "Member {id:16x} promoted in cluster {cluster:16x}"),
-        |_| {},
-    )
+    let line = format!("Member {id:16x} promoted in cluster {cluster:16x}");
+    context.output.confirm("MemberPromoteResponse", &done, &done.header, &line)
 }

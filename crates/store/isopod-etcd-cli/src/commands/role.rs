@@ -19,13 +19,8 @@ pub(crate) async fn add(context: &Context) -> Result<(), Failure> {
     let request = AuthRoleAddRequest { name: name.to_owned() };
     let client = context.client().await?;
     let added = context.call(|| client.role_add(request.clone())).await?;
-    context.output.message(
-        "AuthRoleAddResponse",
-        &added,
-        &added.header,
-        |text| line!(text, "Role {name} created"),
-        |_| {},
-    )
+    let line = format!("Role {name} created");
+    context.output.confirm("AuthRoleAddResponse", &added, &added.header, &line)
 }
 
 pub(crate) async fn delete(context: &Context) -> Result<(), Failure> {
@@ -33,13 +28,8 @@ pub(crate) async fn delete(context: &Context) -> Result<(), Failure> {
     let request = AuthRoleDeleteRequest { role: role.to_owned() };
     let client = context.client().await?;
     let deleted = context.call(|| client.role_delete(request.clone())).await?;
-    context.output.message(
-        "AuthRoleDeleteResponse",
-        &deleted,
-        &deleted.header,
-        |text| line!(text, "Role {role} deleted"),
-        |_| {},
-    )
+    let line = format!("Role {role} deleted");
+    context.output.confirm("AuthRoleDeleteResponse", &deleted, &deleted.header, &line)
 }
 
 pub(crate) async fn get(context: &Context) -> Result<(), Failure> {
@@ -116,13 +106,8 @@ pub(crate) async fn grant_permission(context: &Context) -> Result<(), Failure> {
     };
     let client = context.client().await?;
     let granted = context.call(|| client.role_grant_permission(request.clone())).await?;
-    context.output.message(
-        "AuthRoleGrantPermissionResponse",
-        &granted,
-        &granted.header,
-        |text| line!(text, "Role {role} updated"),
-        |_| {},
-    )
+    let line = format!("Role {role} updated");
+    context.output.confirm("AuthRoleGrantPermissionResponse", &granted, &granted.header, &line)
 }
 
 fn too_few_to_grant() -> Failure {
@@ -143,13 +128,8 @@ pub(crate) async fn revoke_permission(context: &Context) -> Result<(), Failure> 
     let request = AuthRoleRevokePermissionRequest { role: role.clone(), key, range_end };
     let client = context.client().await?;
     let revoked = context.call(|| client.role_revoke_permission(request.clone())).await?;
-    context.output.message(
-        "AuthRoleRevokePermissionResponse",
-        &revoked,
-        &revoked.header,
-        |text| line!(text, "Permission of {range} is revoked from role {role}"),
-        |_| {},
-    )
+    let line = format!("Permission of {range} is revoked from role {role}");
+    context.output.confirm("AuthRoleRevokePermissionResponse", &revoked, &revoked.header, &line)
 }
 
 fn too_few_to_revoke() -> Failure {

@@ -33,13 +33,8 @@ pub(crate) async fn add(context: &Context) -> Result<(), Failure> {
     };
     let client = context.client().await?;
     let added = context.call(|| client.user_add(request.clone())).await?;
-    context.output.message(
-        "AuthUserAddResponse",
-        &added,
-        &added.header,
-        |text| line!(text, "User {name} created"),
-        |_| {},
-    )
+    let line = format!("User {name} created");
+    context.output.confirm("AuthUserAddResponse", &added, &added.header, &line)
 }
 
 /// A new password: typed twice, or the first word of standard input.
@@ -56,13 +51,8 @@ pub(crate) async fn delete(context: &Context) -> Result<(), Failure> {
     let request = AuthUserDeleteRequest { name: name.to_owned() };
     let client = context.client().await?;
     let deleted = context.call(|| client.user_delete(request.clone())).await?;
-    context.output.message(
-        "AuthUserDeleteResponse",
-        &deleted,
-        &deleted.header,
-        |text| line!(text, "User {name} deleted"),
-        |_| {},
-    )
+    let line = format!("User {name} deleted");
+    context.output.confirm("AuthUserDeleteResponse", &deleted, &deleted.header, &line)
 }
 
 pub(crate) async fn get(context: &Context) -> Result<(), Failure> {
@@ -112,13 +102,8 @@ pub(crate) async fn change_password(context: &Context) -> Result<(), Failure> {
     };
     let client = context.client().await?;
     let changed = context.call(|| client.user_change_password(request.clone())).await?;
-    context.output.message(
-        "AuthUserChangePasswordResponse",
-        &changed,
-        &changed.header,
-        |text| line!(text, "Password updated"),
-        |_| {},
-    )
+    let line = "Password updated";
+    context.output.confirm("AuthUserChangePasswordResponse", &changed, &changed.header, line)
 }
 
 pub(crate) async fn grant_role(context: &Context) -> Result<(), Failure> {
@@ -127,13 +112,8 @@ pub(crate) async fn grant_role(context: &Context) -> Result<(), Failure> {
     let request = AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
     let client = context.client().await?;
     let granted = context.call(|| client.user_grant_role(request.clone())).await?;
-    context.output.message(
-        "AuthUserGrantRoleResponse",
-        &granted,
-        &granted.header,
-        |text| line!(text, "Role {role} is granted to user {user}"),
-        |_| {},
-    )
+    let line = format!("Role {role} is granted to user {user}");
+    context.output.confirm("AuthUserGrantRoleResponse", &granted, &granted.header, &line)
 }
 
 pub(crate) async fn revoke_role(context: &Context) -> Result<(), Failure> {
@@ -142,11 +122,6 @@ pub(crate) async fn revoke_role(context: &Context) -> Result<(), Failure> {
     let request = AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
     let client = context.client().await?;
     let revoked = context.call(|| client.user_revoke_role(request.clone())).await?;
-    context.output.message(
-        "AuthUserRevokeRoleResponse",
-        &revoked,
-        &revoked.header,
-        |text| line!(text, "Role {role} is revoked from user {user}"),
-        |_| {},
-    )
+    let line = format!("Role {role} is revoked from user {user}");
+    context.output.confirm("AuthUserRevokeRoleResponse", &revoked, &revoked.header, &line)
 }
