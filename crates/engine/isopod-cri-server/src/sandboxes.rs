@@ -20,8 +20,7 @@ impl Service {
         let swarm = task.map(|task| task.apply_to_sandbox(&mut config)).transpose()?;
 
         let pods = Arc::clone(&self.pods);
-        let id =
-            blocking(move || pods.run_mapped(config, swarm.unwrap_or_default(), users)).await?;
+        let id = blocking(move || pods.run(config, swarm.unwrap_or_default(), users)).await?;
         if let Ok(sandbox) = self.pods.find(&id) {
             self.lend_address(&sandbox).await;
         }

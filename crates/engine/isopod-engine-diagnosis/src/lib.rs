@@ -2,10 +2,12 @@
 //!
 //! ```no_run
 //! # async fn example(client: &isopod_client::Client) -> Result<(), isopod_client::ClientError> {
-//! use isopod_engine_diagnosis::{Subject, explain};
+//! use isopod_engine_diagnosis::{Subject, examine};
 //!
-//! for finding in explain(client, &Subject::parse("compose/shop/web")).await?.unwrap_or_default() {
-//!     println!("{}: {}", finding.object, finding.problem);
+//! let subject = Subject::parse("compose/shop/web");
+//! let report = examine(client, &subject, &subject.list_related(client).await?).await?;
+//! for problem in report.iter().flat_map(|report| &report.problems) {
+//!     println!("{}: {}", problem.object, problem.problem);
 //! }
 //! # Ok(()) }
 //! ```
@@ -30,8 +32,6 @@ mod survey;
 mod tests;
 mod trace;
 
-use isopod_client::{Client, ClientError};
-use isopod_diagnosis::Problem;
 use serde_json::Value;
 
 pub use {
@@ -50,20 +50,6 @@ const SERVICE_LABEL: &str = "com.docker.compose.service";
 const SCHEDULE_LABEL: &str = "io.isopod.compose.schedule";
 const DOMAIN_LABEL: &str = "isopod.proxy.domain";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
-
-/// One cause of trouble. Its JSON form extends that of the cluster's findings.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Finding {
-    /// The container that has it, as `container/shop-web-1`.
-    pub object: String,
-    /// The problem.
-    pub problem: String,
-    /// The next step for the user.
-    pub advice: String,
-    /// The last lines of the container's log, where they may show the cause.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub log: Vec<String>,
-}
 
 /// The containers to explain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,21 +106,6 @@ impl Subject {
         // The first interpretation that matches any container wins.
         candidates.into_iter().find(|found| !found.is_empty()).unwrap_or_default()
     }
-}
-
-/// Returns the problems of a subject's containers and of the services that they depend on, or
-/// `None` if no container matches.
-///
-/// # Errors
-/// The engine cannot be reached.
-pub async fn explain(
-    client: &Client,
-    subject: &Subject,
-) -> Result<Option<Vec<Finding>>, ClientError> {
-    let finding =
-        |Problem { object, problem, advice, log, .. }| Finding { object, problem, advice, log };
-    let report = examine(client, subject, &subject.list_related(client).await?).await?;
-    Ok(report.map(|report| report.problems.into_iter().map(finding).collect()))
 }
 
 /// Returns the name of an entry of the engine's list of containers.

@@ -8,7 +8,7 @@
 //! let pods = isopod_pods::Pods::open(engine)?;
 //! let node = vec!["10.42.0.0/24".parse().expect("a CIDR")];
 //! pods.configure_network(isopod_pods::NetworkConfig { node, ..Default::default() })?;
-//! let id = pods.run(isopod_pods::SandboxConfig::default())?;
+//! let id = pods.run(isopod_pods::SandboxConfig::default(), Default::default(), None)?;
 //! println!("{:?}", pods.find(&id)?.addresses);
 //! # Ok(()) }
 //! ```

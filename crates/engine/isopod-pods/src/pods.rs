@@ -155,18 +155,8 @@ impl Pods {
         cni::configured(is_required)
     }
 
-    /// Creates a sandbox and returns its id.
-    pub fn run(&self, config: SandboxConfig) -> Result<String> {
-        self.run_in_swarm(config, SwarmOptions::default())
-    }
-
-    /// Creates a sandbox with a swarm's further settings, and returns its id.
-    pub fn run_in_swarm(&self, config: SandboxConfig, swarm: SwarmOptions) -> Result<String> {
-        self.run_mapped(config, swarm, None)
-    }
-
     /// Creates a sandbox that has a user namespace if there are mappings, and returns its id.
-    pub fn run_mapped(
+    pub fn run(
         &self,
         config: SandboxConfig,
         mut swarm: SwarmOptions,

@@ -81,7 +81,6 @@ pub use selector::{Expression, RequestView, Selector, Share, ValueMatch, covers_
 pub use server::Proxy;
 pub use settings::SettingError;
 pub use sticky::StickyCookie;
-pub use upstream::Source;
 pub use worker::{Port, Supervisor, run_worker};
 
 /// Any error.

@@ -38,7 +38,7 @@ use crate::password::Verifier;
 use crate::socket::{self, ClientStream};
 use crate::table::Table;
 use crate::threads::Thread;
-use crate::upstream::{Dialer, Pool, Source, Stream};
+use crate::upstream::{Dialer, Pool, Stream};
 use crate::visitor::{self, Origin};
 use crate::{
     Body, Cause, Config, HEADERS_MAX, body_of, certificates, http2, lock, proxy_protocol, upload,
@@ -129,11 +129,6 @@ impl Proxy {
         for pool in self.threads.iter().map(|thread| &thread.pool).chain([&self.pool]) {
             pool.retain(|address| endpoints.contains(&address));
         }
-    }
-
-    /// Sets the local address of new connections to endpoints that [`Config::sources`] lacks.
-    pub fn set_source(&self, source: Source) {
-        *lock(&self.dialer.source) = Some(source);
     }
 
     /// Returns the TLS settings for a listener, which choose the certificate by SNI.

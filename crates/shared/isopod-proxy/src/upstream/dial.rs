@@ -25,9 +25,6 @@ pub(crate) type IsRouted<'a> = &'a (dyn Fn() -> bool + Sync);
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
-/// Chooses the local address for connections to an endpoint, or leaves that to the kernel.
-pub type Source = Box<dyn Fn(IpAddr) -> Option<IpAddr> + Send>;
-
 /// The key of the connection pool: requests with equal targets can reuse a connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
@@ -48,15 +45,11 @@ impl Target {
 pub(crate) struct Dialer {
     /// The local address by the address of the endpoint.
     pub(crate) sources: Mutex<BTreeMap<IpAddr, IpAddr>>,
-    /// The fallback that chooses a local address for endpoints that are not in `sources`.
-    pub(crate) source: Mutex<Option<Source>>,
 }
 
 impl Dialer {
     pub(crate) async fn dial(&self, target: &Target) -> Result<Box<dyn Stream>, Cause> {
-        let endpoint = target.address.ip();
-        let listed = lock(&self.sources).get(&endpoint).copied();
-        let source = listed.or_else(|| lock(&self.source).as_ref()?(endpoint));
+        let source = lock(&self.sources).get(&target.address.ip()).copied();
         let connected = timeout(CONNECT_TIMEOUT, connect(source, target)).await;
         connected.map_err(|_| "the connection timed out")?
     }

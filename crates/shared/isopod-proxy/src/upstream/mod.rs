@@ -25,7 +25,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::time::Instant;
 
 pub(crate) use connection::Connection;
-pub use dial::Source;
 pub(crate) use dial::{Dialer, IsRouted, Stream, Target};
 pub(crate) use request::put_field;
 
