@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, anyhow, ensure};
 use http::Method;
 use isopod_client::{ClientError, Endpoint, PLAIN_PORT, Payload};
-use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
+use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_agent::Options;
 use isopod_kube_client::Client;
 use isopod_registry::Registries;
@@ -67,7 +67,6 @@ pub(crate) const ALL_FLAGS: &[&[Flag]] = &[
 
 pub(crate) static COMMAND: Action = Action {
     names: &["agent"],
-    usage: "[OPTIONS]",
     summary: "Run the pods of one Kubernetes node",
     details: "With a token it joins an isopod cluster, and also runs the node's network. With --kubeconfig it takes the kubelet's place in any cluster. `isopod server` runs a node by itself.",
     examples: &[
@@ -75,7 +74,6 @@ pub(crate) static COMMAND: Action = Action {
         ("agent --kubeconfig node.yaml --cluster-dns 10.96.0.10", "Replace the kubelet"),
     ],
     flags: ALL_FLAGS,
-    operands: Operands::None,
     run: |(), flags| match joined_agent::is_selected(&flags) {
         true => process::run(flags.on("debug"), joined_agent::run(&flags)),
         false => component::run(&flags, "kubelet", |client, _| start(client, &flags)),

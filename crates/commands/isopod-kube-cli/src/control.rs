@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
+use isopod_command::{Flag, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config, Resource, SharedReflector};
 use isopod_kube_controllers::Options;
 use isopod_kube_planner::WatchedPod;
@@ -55,10 +55,8 @@ const OWN_FLAGS: &[Flag] = &[
 
 pub(crate) static COMMAND: Action = Action {
     names: &["kube-control"],
-    usage: "[OPTIONS]",
     summary: "Run the Kubernetes controllers and scheduler",
     flags: &[component::FLAGS, FLAGS, CLUSTER_CIDR, OWN_FLAGS],
-    operands: Operands::None,
     run: |(), flags| {
         crate::allocator::enable()?;
         component::run(&flags, "kube-controller-manager", |client, config| {

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use isopod_app_cluster::BlockedIngress;
 use isopod_command::output::sanitize;
-use isopod_command::{Operands, Parsed, text};
+use isopod_command::{Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
@@ -30,7 +30,6 @@ const PARALLEL_NODES: usize = 16;
 
 pub(crate) static COMMAND: Action = Action {
     names: &["doctor"],
-    usage: "[OPTIONS]",
     summary: "Test the network between every pair of nodes",
     details: "Each node tries the others' TCP ports, and sends small and full-sized packets through \
               the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's ufw blocks the Ingress, or a node lacks DRBD or its ports while a claim is replicated.",
@@ -40,7 +39,6 @@ pub(crate) static COMMAND: Action = Action {
         text("kubeconfig", ' ', "Path of the kubeconfig (default: $KUBECONFIG or ~/.kube/config)"),
         text("output", 'o', "Output format: json or table"),
     ]],
-    operands: Operands::None,
     run: |(), flags| run(&flags),
     ..Action::DEFAULT
 };

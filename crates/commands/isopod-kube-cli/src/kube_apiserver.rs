@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::{Flag, Operands, Parsed, list, switch_on, text, typed};
+use isopod_command::{Flag, Parsed, list, switch_on, text, typed};
 use isopod_kube_apiserver::{Config, Server, Tls};
 use isopod_kube_join::state;
 use isopod_kube_storage::Storage;
@@ -56,7 +56,6 @@ pub(crate) static COMMAND: Action = Action {
     summary: "Run the API server with kube-apiserver's flags",
     details: "Start it through a link named kube-apiserver. Secrets are not encrypted in this mode.",
     flags: &[FLAGS, access_flags::FLAGS],
-    operands: Operands::None,
     run: |(), flags| process::run_api_server(flags.int("v") >= Some(3), start(&flags)),
     ..Action::DEFAULT
 };

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
+use isopod_command::{Flag, Parsed, boolean, list, text};
 use isopod_kube_addons::{EdgeOptions, Options, ServerOptions};
 use isopod_kube_client::{Client, Config};
 use isopod_kube_overlay::Backend;
@@ -61,7 +61,6 @@ const OWN_FLAGS: &[Flag] = &[
 
 pub(crate) static COMMAND: Action = Action {
     names: &["kube-network"],
-    usage: "[OPTIONS]",
     summary: "Run the Services, DNS, Ingress and other add-ons of one node",
     flags: &[
         component::FLAGS,
@@ -71,7 +70,6 @@ pub(crate) static COMMAND: Action = Action {
         ACME_FLAGS,
         OWN_FLAGS,
     ],
-    operands: Operands::None,
     run: |(), flags| {
         component::run(&flags, "isopod-addons", |client, _| {
             let addons = isopod_kube_addons::run(client, options(&flags)?, edge_options(&flags)?);
@@ -91,7 +89,6 @@ pub(crate) static COMMAND: Action = Action {
 pub(crate) static INGRESS_WORKER: Action = Action {
     names: &["kube-ingress"],
     summary: "Run the Ingress proxy without privileges; kube-network starts it",
-    operands: Operands::None,
     run: |(), _| Ok(isopod_kube_addons::ingress_worker()?),
     ..Action::DEFAULT
 };
@@ -99,7 +96,6 @@ pub(crate) static INGRESS_WORKER: Action = Action {
 pub(crate) static DNS_WORKER: Action = Action {
     names: &["kube-dns"],
     summary: "Run cluster DNS without privileges; kube-network starts it",
-    operands: Operands::None,
     run: |(), _| Ok(isopod_kube_addons::dns_worker()?),
     ..Action::DEFAULT
 };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
+use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::{Config, Hardening, Server};
 use isopod_kube_client::Client;
 use isopod_kube_join::ca::{self, ClusterCa, Rotation};
@@ -95,7 +95,6 @@ const OWN_FLAGS: &[Flag] = &[
 
 pub(crate) static COMMAND: Action = Action {
     names: &["server"],
-    usage: "[OPTIONS]",
     summary: "Run a Kubernetes cluster on this machine",
     details: "It creates its CA, embeds its store and writes a kubeconfig. It runs the controllers, the scheduler and, as root, a node. Pods keep running when it stops, and after SIGTERM so do cluster DNS and Ingress.",
     examples: &[
@@ -105,7 +104,6 @@ pub(crate) static COMMAND: Action = Action {
         ("server --datastore-endpoint http://127.0.0.1:2379", "Store objects in etcd"),
     ],
     flags: FLAGS,
-    operands: Operands::None,
     run: |(), flags| process::run_api_server(flags.on("debug"), run(&flags)),
     ..Action::DEFAULT
 };

@@ -46,10 +46,8 @@ static CREATE: Action = Action {
 
 static LIST: Action = Action {
     names: &["token list", "token ls"],
-    usage: "[OPTIONS]",
     summary: "List the tokens that are valid",
     flags: &[client::CONNECTION_FLAGS, OUTPUT],
-    operands: Operands::None,
     run: |(), flags| list(&flags),
     ..Action::DEFAULT
 };

@@ -18,10 +18,8 @@ const ALL: &[Flag] = &[boolean("all", 'a', "Include those that have ended recent
 
 pub(crate) static FRAMEWORKS: Action = Action {
     names: &["frameworks"],
-    usage: "[OPTIONS]",
     summary: "List the frameworks",
     flags: &[ALL, OUTPUT, connection::FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(frameworks(&flags)),
     ..Action::DEFAULT
 };
@@ -39,21 +37,17 @@ pub(crate) static TASKS: Action = Action {
 
 pub(crate) static ROLES: Action = Action {
     names: &["roles"],
-    usage: "[OPTIONS]",
     summary: "List the roles with their weights, shares and quotas",
     details: "A role's share is the largest fraction of any resource that its tasks and those of its children use.",
     flags: &[OUTPUT, connection::FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(roles(&flags)),
     ..Action::DEFAULT
 };
 
 pub(crate) static AGENTS: Action = Action {
     names: &["agents"],
-    usage: "[OPTIONS]",
     summary: "List the nodes with their resources",
     flags: &[OUTPUT, connection::FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(agents(&flags)),
     ..Action::DEFAULT
 };

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
-use isopod_command::Operands;
 use isopod_fleet::FleetLock;
 use isopod_init_config::{Request, State};
 
@@ -32,10 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) static AGENT: Action = Action {
     names: &["agent"],
-    usage: "[OPTIONS]",
     summary: "Confirm or reject a new release, and update automatically (init runs this)",
     flags: &[ROOT_FLAGS, DISK_FLAGS],
-    operands: Operands::None,
     run: |(), flags| run(&Host::with_disk(&flags)),
     ..Action::DEFAULT
 };

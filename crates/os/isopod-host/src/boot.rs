@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::files::ignore_missing;
-use isopod_command::Operands;
 use isopod_ignition::{self as stages, Existing, Fetcher};
 use isopod_ignition_config::{Config, Document};
 use isopod_init_config::Request;
@@ -23,10 +22,8 @@ const UNITS_PENDING: &str = "/var/lib/isopod-host/first-boot";
 
 pub(crate) static BOOT: Action = Action {
     names: &["boot"],
-    usage: "[OPTIONS]",
     summary: "Mount the data partition and provision the host (init runs this)",
     flags: &[ROOT_FLAGS, DISK_FLAGS],
-    operands: Operands::None,
     run: |(), flags| boot(&Host::with_disk(&flags)),
     ..Action::DEFAULT
 };

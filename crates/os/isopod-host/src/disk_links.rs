@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use isopod_block::devices::Device;
 use isopod_block::probe;
-use isopod_command::{Operands, boolean};
+use isopod_command::boolean;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
 use crate::Action;
@@ -18,10 +18,8 @@ const KINDS: [&str; 5] = ["id", "label", "partlabel", "partuuid", "uuid"];
 
 pub(crate) static DISK_LINKS: Action = Action {
     names: &["disk-links"],
-    usage: "[OPTIONS]",
     summary: "Create the links in /dev/disk (init runs this)",
     flags: &[&[boolean("watch", ' ', "Keep them current")]],
-    operands: Operands::None,
     run: |(), flags| if flags.on("watch") { watch() } else { refresh() },
     ..Action::DEFAULT
 };

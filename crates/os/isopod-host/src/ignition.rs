@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::{Dialect, Operands, Parsed, Program, Request, Syntax, boolean, text};
+use isopod_command::{Dialect, Parsed, Program, Request, Syntax, boolean, text};
 use isopod_daemon::log::LevelFilter;
 use isopod_ignition::{self as stages, Cloud, Existing, Fetcher, METADATA_URL, Root};
 use isopod_ignition_config::Document;
@@ -31,7 +31,6 @@ static IGNITION: Action = Action {
         text("state-file", ' ', "Ignored"),
         boolean("log-to-stdout", ' ', "Ignored: messages go to standard error"),
     ]],
-    operands: Operands::None,
     run: |(), flags| run_stage(&flags),
     ..Action::DEFAULT
 };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
-use isopod_command::{Operands, Parsed, boolean, list, text};
+use isopod_command::{Parsed, boolean, list, text};
 use isopod_init_config::pattern::matches;
 
 use crate::host::{Host, ROOT_FLAGS, drop_ins};
@@ -24,7 +24,6 @@ const DAY_SECONDS: i64 = 86_400;
 
 pub(crate) static JOURNALCTL: Action = Action {
     names: &["journalctl"],
-    usage: "[OPTIONS]",
     summary: "Show the units' logs (the host's journalctl runs this)",
     details: "Times are in UTC: 2025-01-31, \"2025-01-31 08:00\", today, yesterday, or \"2 hours ago\".",
     examples: &[("journalctl -u backup --since yesterday", "Show last night's backup")],
@@ -44,7 +43,6 @@ pub(crate) static JOURNALCTL: Action = Action {
             boolean("catalog", 'x', "Accepted: there is no catalog"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| run(&Host::new(&flags), &flags),
     ..Action::DEFAULT
 };

@@ -5,7 +5,6 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_block::devices::Device;
 use isopod_block::fsck::E2FSCK;
-use isopod_command::Operands;
 
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
 use crate::{Action, data, reserve, say};
@@ -17,12 +16,10 @@ const OPERATIONAL_ERROR: i32 = 8;
 
 pub(crate) static REPAIR: Action = Action {
     names: &["repair"],
-    usage: "[OPTIONS]",
     summary: "Repair a damaged data partition, or free the reserve of a full one",
     details: "A partition that is not mounted is checked with e2fsck, which may drop damaged files or move\nthem to lost+found. If the data matters, copy the partition first.",
     examples: &[("repair --disk /dev/vda", "Repair a host's disk from the installer")],
     flags: &[ROOT_FLAGS, DISK_FLAGS],
-    operands: Operands::None,
     run: |(), flags| repair(&Host::with_disk(&flags)),
     ..Action::DEFAULT
 };

@@ -24,7 +24,6 @@ const STORE_FLAGS: &[Flag] = &[
 
 pub(crate) static FLEETLOCK: Action = Action {
     names: &["fleetlock"],
-    usage: "[OPTIONS]",
     summary: "Run a FleetLock server, which limits how many hosts reboot at once",
     flags: &[
         STORE_FLAGS,
@@ -34,14 +33,12 @@ pub(crate) static FLEETLOCK: Action = Action {
                 .named("NAME=SLOTS"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(fleetlock(&flags)),
     ..Action::DEFAULT
 };
 
 pub(crate) static DISCOVER: Action = Action {
     names: &["discover"],
-    usage: "[OPTIONS]",
     summary: "Find a cluster's members, and print ETCD_INITIAL_CLUSTER",
     flags: &[
         STORE_FLAGS,
@@ -52,20 +49,17 @@ pub(crate) static DISCOVER: Action = Action {
             text("peer-url", ' ', "This member's peer URL").named("URL"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(discover(&flags)),
     ..Action::DEFAULT
 };
 
 pub(crate) static SSHD: Action = Action {
     names: &["sshd"],
-    usage: "[OPTIONS]",
     summary: "Run an SSH server with login by key or password",
     flags: &[
         ROOT_FLAGS,
         &[text("listen", 'l', "Address to listen on (default: as in sshd_config, or port 22)")],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(sshd(&flags)),
     ..Action::DEFAULT
 };

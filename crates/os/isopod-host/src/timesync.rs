@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use isopod_command::{Operands, boolean};
+use isopod_command::boolean;
 use isopod_ignition::Root;
 use isopod_init_config::network::DHCP_TIME_SERVERS;
 use isopod_systemd::Assignment;
@@ -23,14 +23,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) static TIMESYNC: Action = Action {
     names: &["timesync"],
-    usage: "[OPTIONS]",
     summary: "Keep the clock synchronized by NTP (init runs this)",
     examples: &[("timesync --query", "Show how far the clock is off")],
     flags: &[
         ROOT_FLAGS,
         &[boolean("query", ' ', "Print each server's offset, and leave the clock alone")],
     ],
-    operands: Operands::None,
     run: |(), flags| run(&Host::new(&flags), flags.on("query")),
     ..Action::DEFAULT
 };

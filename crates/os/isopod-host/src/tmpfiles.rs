@@ -6,7 +6,6 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, lchown, sym
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::Operands;
 use isopod_ignition::Root;
 
 use crate::Action;
@@ -17,10 +16,8 @@ const DIRECTORIES: [&str; 3] = ["/usr/lib/tmpfiles.d", "/run/tmpfiles.d", "/etc/
 
 pub(crate) static TMPFILES: Action = Action {
     names: &["tmpfiles"],
-    usage: "[OPTIONS]",
     summary: "Create the files that tmpfiles.d lists (init runs this)",
     flags: &[ROOT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| create(&Host::new(&flags).root),
     ..Action::DEFAULT
 };

@@ -34,10 +34,8 @@ pub(crate) enum Accept {
 
 pub(crate) static STATUS: Action = Action {
     names: &["status"],
-    usage: "[OPTIONS]",
     summary: "Show the releases in both slots, and problems with disks, units and updates",
     flags: &[ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
-    operands: Operands::None,
     run: |(), flags| status(&flags),
     ..Action::DEFAULT
 };
@@ -60,10 +58,8 @@ pub(crate) static UPDATE: Action = Action {
 
 pub(crate) static ROLLBACK: Action = Action {
     names: &["rollback"],
-    usage: "[OPTIONS]",
     summary: "Boot the previous release next, or cancel a staged update",
     flags: &[ROOT_FLAGS, REBOOT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| {
         let host = Host::new(&flags);
         let version = host.change_slots(|slots| Ok(slots.roll_back()?.version.clone()))?;

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
 use isopod_base::Cidr;
-use isopod_command::{Flag, Operands, Parsed, text};
+use isopod_command::{Flag, Parsed, text};
 use isopod_kube_client::Client;
 
 use crate::Action;
@@ -95,10 +95,8 @@ const OWN_FLAGS: &[Flag] = &[
 
 pub(crate) static COMMAND: Action = Action {
     names: &["kube-offers"],
-    usage: "[OPTIONS]",
     summary: "Run the Mesos master",
     flags: &[component::FLAGS, super::FLAGS, OWN_FLAGS],
-    operands: Operands::None,
     run: |(), flags| {
         let mesos = MESOS.get().context("this program has no Mesos master")?;
         let options = options(&flags)?;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use isopod_certificates::Description;
 use isopod_command::output::print_json;
-use isopod_command::{Group, Operands, Parsed, boolean, list, typed};
+use isopod_command::{Group, Parsed, boolean, list, typed};
 use isopod_kube_client::{Client, Config};
 use isopod_kube_join::ca::{Rotation, Stage};
 use isopod_kube_operations::routes::PREFIX;
@@ -46,17 +46,14 @@ pub(crate) const GROUP: Group =
 
 pub(super) static STATUS: Action = Action {
     names: &["certificate status"],
-    usage: "[OPTIONS]",
     summary: "Show the CA, and how far its rotation has come",
     flags: &[CONNECTION_FLAGS, OUTPUT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(status(&flags)),
     ..Action::DEFAULT
 };
 
 pub(super) static ROTATE_CA: Action = Action {
     names: &["certificate rotate-ca"],
-    usage: "[OPTIONS]",
     summary: "Replace the cluster's CA while it runs",
     details: "The first run adds a new CA, and breaks no certificate. Then copy the new kubeconfig and restart the pods that call the API. A run with --finish retires the old CA. After an interruption, run the same command again. The peer CA, the front proxy's CA and the service account key stay as they are.",
     examples: &[
@@ -73,7 +70,6 @@ pub(super) static ROTATE_CA: Action = Action {
                 .default("2m"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(rotate(&flags)),
     ..Action::DEFAULT
 };

@@ -54,12 +54,10 @@ pub(super) static RESTORE: Action = Action {
 
 pub(super) static RECOVER: Action = Action {
     names: &["recover"],
-    usage: "[OPTIONS]",
     summary: "Make this stopped server the only one, after a lost quorum",
     details: "Use it when half or more of the servers are gone for good. It says what will be lost, and asks. If several servers remain, compare their dry runs and use the one with the highest revision.",
     examples: &[("recover --dry-run", "See what would be lost"), ("recover", "Recover")],
     flags: &[FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(recover(&flags)),
     ..Action::DEFAULT
 };

@@ -5,7 +5,7 @@ use std::io::Write;
 use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_command::output::{align, print_json, sanitize, stdout};
-use isopod_command::{Group, Operands, Parsed};
+use isopod_command::{Group, Parsed};
 use isopod_kube_client::Client;
 use isopod_kube_operations::rotation::secrets::{KeyStatus, Progress, ROUTE};
 use isopod_kube_operations::routes::PREFIX;
@@ -21,21 +21,17 @@ pub(crate) const GROUP: Group =
 
 pub(super) static STATUS: Action = Action {
     names: &["secrets-encrypt status"],
-    usage: "[OPTIONS]",
     summary: "Show the stage of the rotation, and each server's keys",
     flags: &[CONNECTION_FLAGS, OUTPUT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(status(&flags)),
     ..Action::DEFAULT
 };
 
 pub(super) static ROTATE_KEYS: Action = Action {
     names: &["secrets-encrypt rotate-keys"],
-    usage: "[OPTIONS]",
     summary: "Encrypt all Secrets with a new key, and delete the old one",
     details: "It saves a snapshot first. No server restarts, but all must be up. After an interruption, run it again. Earlier snapshots hold the earlier key, and stay restorable.",
     flags: &[CONNECTION_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(rotate(&flags)),
     ..Action::DEFAULT
 };

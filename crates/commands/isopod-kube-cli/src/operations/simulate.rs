@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
-use isopod_command::{Operands, Parsed, boolean, list, text, typed};
+use isopod_command::{Parsed, boolean, list, text, typed};
 use isopod_kube_apiserver::KUBERNETES_VERSION;
 use isopod_kube_operations::simulate::{Options, SIMULATED, Simulation};
 use serde_json::json;
@@ -39,7 +39,6 @@ pub(crate) static COMMAND: Action = Action {
             typed("zones", ' ', "uint", "Number of zones to spread the nodes over"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| super::block_on(run(&flags)),
     ..Action::DEFAULT
 };

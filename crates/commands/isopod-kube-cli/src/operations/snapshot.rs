@@ -25,7 +25,6 @@ const DEFAULT_RETENTION: i64 = 5;
 
 pub(super) static SAVE: Action = Action {
     names: &["snapshot save"],
-    usage: "[OPTIONS]",
     summary: "Save a snapshot of the cluster on a server",
     details: "A snapshot holds every object, the CA and the cluster's keys, but no volumes. It is encrypted with the token in DATA-DIR/server/token: keep a copy of that token apart from the snapshots. A server with --etcd-s3 also uploads it.",
     examples: &[
@@ -43,14 +42,12 @@ pub(super) static SAVE: Action = Action {
             text("name", ' ', "Start of the snapshot's name").default(DEFAULT_NAME),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(run_save(&flags)),
     ..Action::DEFAULT
 };
 
 pub(super) static LIST: Action = Action {
     names: &["snapshot list", "snapshot ls"],
-    usage: "[OPTIONS]",
     summary: "List the snapshots of the server that answers, and those in S3",
     examples: &[
         ("snapshot list", "Ask the server"),
@@ -63,7 +60,6 @@ pub(super) static LIST: Action = Action {
         s3_flags::BUCKET,
         &[s3_flags::SECRET, text("dir", ' ', "Directory to list, without a server")],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(run_list(&flags)),
     ..Action::DEFAULT
 };
@@ -81,7 +77,6 @@ pub(super) static DELETE: Action = Action {
 
 pub(super) static PRUNE: Action = Action {
     names: &["snapshot prune"],
-    usage: "[OPTIONS]",
     summary: "Delete all but the newest snapshots that have a name",
     details: "It counts each server's snapshots apart, on the disk of the server that answers and in S3.",
     examples: &[("snapshot prune --snapshot-retention 2", "Keep two that were saved on demand")],
@@ -95,7 +90,6 @@ pub(super) static PRUNE: Action = Action {
             typed("snapshot-retention", ' ', "uint", "Snapshots to keep; 0 keeps all").default("5"),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(run_prune(&flags)),
     ..Action::DEFAULT
 };

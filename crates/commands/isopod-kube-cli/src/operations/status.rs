@@ -16,7 +16,6 @@ use crate::Action;
 
 pub(super) static STATUS: Action = Action {
     names: &["status"],
-    usage: "[OPTIONS]",
     summary: "Show the servers and nodes, with their health and versions",
     details: "It also answers while the store has no quorum.",
     examples: &[
@@ -28,7 +27,6 @@ pub(super) static STATUS: Action = Action {
         OUTPUT_FLAGS,
         &[boolean("check", ' ', "Exit with status 1 if the cluster has a problem")],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(status(&flags)),
     ..Action::DEFAULT
 };

@@ -4,18 +4,16 @@ use std::io::{ErrorKind, Write};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
-use isopod_command::{Operands, Parsed, text};
+use isopod_command::{Parsed, text};
 
 use crate::{Action, config_file, joined_agent, process, server, supervisor};
 
 pub(crate) static COMMAND: Action = Action {
     names: &["stop-addons"],
-    usage: "[OPTIONS]",
     summary: "Stop cluster DNS and Ingress on a machine whose server or agent is stopped",
     details: "They keep running after SIGTERM, as the pods do. This frees ports 80 and 443. The next start of the server or agent brings them back.",
     examples: &[("stop-addons", "Stop them after `systemctl stop isopod-server`")],
     flags: &[&[text("data-dir", 'd', "Directory for state (default: /var/lib/isopod/cluster)")]],
-    operands: Operands::None,
     run: |(), flags| process::run(false, run(&flags)),
     ..Action::DEFAULT
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use isopod_command::output::{align, print_json};
-use isopod_command::{Operands, Parsed, boolean, list, text, typed};
+use isopod_command::{Parsed, boolean, list, text, typed};
 use isopod_kube_operations::upgrade::{
     Action as StepAction, Cluster, Driver, Error, Plan, PlanOptions, Target, Timing,
     describe_binary, plan, plan_rollback,
@@ -21,7 +21,6 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) static COMMAND: Action = Action {
     names: &["upgrade"],
-    usage: "[OPTIONS]",
     summary: "Upgrade the cluster's machines, one at a time",
     details: "It saves a snapshot, sends a binary through the cluster, and restarts the servers and then the agents on it. Pods keep running. If a machine fails its health checks, all are rolled back. To resume after an interruption, run the same command again.",
     examples: &[
@@ -56,7 +55,6 @@ pub(super) static COMMAND: Action = Action {
             ),
         ],
     ],
-    operands: Operands::None,
     run: |(), flags| block_on(run(&flags)),
     ..Action::DEFAULT
 };

@@ -26,11 +26,9 @@ pub(crate) const GROUP: isopod_command::Group =
 
 pub(super) static LIST: Action = Action {
     names: &["volumes list", "volumes ls"],
-    usage: "[OPTIONS]",
     summary: "List the groups of replicated volumes, and the nodes of their copies",
     examples: &[("volumes list", "Show a table"), ("volumes list -o json", "Print JSON")],
     flags: &[CONNECTION_FLAGS, OUTPUT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(list(&flags)),
     ..Action::DEFAULT
 };

@@ -62,11 +62,9 @@ pub(crate) static CERTIFICATE: Action = Action {
 
 pub(crate) static AUTHORITY: Action = Action {
     names: &["proxy ca"],
-    usage: "[OPTIONS]",
     summary: "Print the certificate of the private CA",
     examples: &[("proxy ca >isopod-ca.crt", "Save it, for a browser to trust")],
     flags: &[CONNECTION_FLAGS, HOST_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(print_authority(&flags)),
     ..Action::DEFAULT
 };

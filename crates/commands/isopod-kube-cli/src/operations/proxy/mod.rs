@@ -35,11 +35,9 @@ pub(crate) const GROUP: Group =
 
 pub(super) static LIST: Action = Action {
     names: &["proxy ls", "proxy list"],
-    usage: "[OPTIONS]",
     summary: "List the routes, with their backends and their share of errors on all nodes",
     examples: &[("proxy ls", "Show which routes have failed in the last five minutes")],
     flags: &[CONNECTION_FLAGS, HOST_FLAGS, OUTPUT_FLAGS],
-    operands: Operands::None,
     run: |(), flags| block_on(list(&flags)),
     ..Action::DEFAULT
 };
