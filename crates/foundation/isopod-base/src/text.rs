@@ -36,7 +36,13 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, InvalidText> {
 
 /// Decodes a format that ignores lines starting with `#`, so those may be in any encoding.
 pub fn decode_with_comments(bytes: &[u8]) -> Result<Cow<'_, str>, InvalidText> {
-    decode_except(bytes, |line| line.trim_start().starts_with('#'))
+    let is_comment = |line: &str| line.trim_start().starts_with('#');
+    let text = decode_except(bytes, is_comment)?;
+    if text.contains('\n') || !text.contains('\r') {
+        return Ok(text);
+    }
+    // Only carriage returns end its lines, so a first comment would swallow all the rest.
+    Ok(decode(bytes)?.replace('\r', "\n").into())
 }
 
 /// Drops the byte order mark of text that arrives decoded. The toolbox uses this too, since
@@ -70,6 +76,13 @@ mod tests {
             assert_eq!(decode(bytes).unwrap(), text);
         }
         assert_eq!(without_bom(&marked), text);
+    }
+
+    #[test]
+    fn a_comment_ends_at_a_carriage_return_if_there_is_no_line_feed() {
+        assert_eq!(decode_with_comments(b"# a\rb=1\r").unwrap(), "# a\nb=1\n");
+        assert_eq!(decode_with_comments(b"# a\r\nb=1\r2").unwrap(), "# a\r\nb=1\r2");
+        assert!(decode_with_comments(b"# a\rb=caf\xe9").is_err());
     }
 
     #[test]
