@@ -95,6 +95,11 @@ impl<'a> Parser<'a> {
     }
 
     pub(crate) fn error(&self, summary: &str, detail: &str) -> Diagnostic {
+        // Text from a web page has these, and the quoted line looks correct.
+        let detail = match self.peek().starts_with('\u{a0}') {
+            true => &format!("{detail} This is a no-break space: replace it with a plain one."),
+            false => detail,
+        };
         let end = self.at + self.rest().chars().next().map_or(0, char::len_utf8);
         self.fixed_span
             .cloned()
@@ -264,7 +269,7 @@ impl<'a> Parser<'a> {
                     ));
                 };
                 labels.push(text.clone());
-            } else if labels.is_empty() {
+            } else if labels.is_empty() && !self.peek().starts_with('\u{a0}') {
                 return Err(self.span(start).error(
                     "Argument or block definition required",
                     "An argument or block definition is required here. To set an argument, use \

@@ -42,6 +42,14 @@ fn windows_line_breaks_are_kept() {
 }
 
 #[test]
+fn a_no_break_space_is_named() {
+    for text in ["a =\u{a0}1\n", "a\u{a0}= 1\n", "b {\n\u{a0}a = 1\n}\n"] {
+        let error = format(&Source::new("main.tf", text)).unwrap_err();
+        assert!(error.detail.contains("no-break space"), "{text:?}: {}", error.detail);
+    }
+}
+
+#[test]
 fn a_syntax_error_is_refused() {
     assert!(format(&Source::new("main.tf", "a = \"${b\"\n")).is_err());
 }
