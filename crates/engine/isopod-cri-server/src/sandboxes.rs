@@ -20,8 +20,7 @@ impl Service {
         let swarm = task.map(|task| task.apply_to_sandbox(&mut config)).transpose()?;
 
         let pods = Arc::clone(&self.pods);
-        let id =
-            blocking(move || pods.run_mapped(config, swarm.unwrap_or_default(), users)).await?;
+        let id = blocking(move || pods.run(config, swarm.unwrap_or_default(), users)).await?;
         if let Ok(sandbox) = self.pods.find(&id) {
             self.lend_address(&sandbox).await;
         }
@@ -31,7 +30,7 @@ impl Service {
     /// Gives a sandbox's address to the container that it stands for, if that is running already.
     pub(crate) async fn lend_address(&self, sandbox: &Sandbox) {
         if let Some(container) = sandbox.borrower()
-            && let Err(error) = self.engine.refresh_overlay(container).await
+            && let Err(error) = self.engine.networks.refresh_overlay(container).await
         {
             tracing::error!(container, error = %error.full_message(), "cannot attach to overlays");
         }

@@ -109,7 +109,7 @@ pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
 /// Stores the rest of a container's log. A full disk must not fail the removal that frees it.
 pub(crate) async fn before_removal(api: &Api, name: &str) {
     // The removal reports a container that does not exist.
-    if let Ok(container) = api.engine.container(name, false).await
+    if let Ok(container) = api.engine.inspector.container(name, false).await
         && let Err(error) = store(api, &container, true).await
     {
         tracing::warn!(%error, "cannot keep the log of a removed container");
@@ -171,7 +171,7 @@ impl Copier<'_> {
     ) -> Option<tokio::sync::mpsc::Receiver<isopod_engine::Result<isopod_engine::LogLine>>> {
         let options =
             ReadLogs { stdout: true, stderr: true, tail: Some(tail), ..ReadLogs::default() };
-        self.engine.container_logs(&self.container.id, options).await.ok().map(|log| log.lines)
+        self.engine.logs.container_logs(&self.container.id, options).await.ok().map(|log| log.lines)
     }
 
     /// Stores those of the last `tail` lines that follow the lines of the time `after`. Returns `false`
@@ -291,7 +291,7 @@ fn tidy(data_root: &Path) -> io::Result<()> {
 }
 
 async fn all_containers(engine: &Engine) -> ApiResult<Vec<ContainerDetails>> {
-    Ok(engine.containers(ListContainers { all: true, ..ListContainers::default() }).await?)
+    Ok(engine.inspector.containers(ListContainers { all: true, ..ListContainers::default() }).await?)
 }
 
 fn label<'a>(container: &'a ContainerDetails, name: &str) -> &'a str {

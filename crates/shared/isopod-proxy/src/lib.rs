@@ -83,7 +83,6 @@ pub use server::Proxy;
 pub use settings::SettingError;
 pub use sticky::StickyCookie;
 pub use traffic::{LATENCY_BOUNDS_MS, Traffic};
-pub use upstream::Source;
 pub use worker::{Port, Supervisor, run_worker};
 
 /// Any error.

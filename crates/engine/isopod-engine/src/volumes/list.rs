@@ -6,10 +6,11 @@ use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label, is_false, is_true};
 use crate::{Filters, Volume, VolumeUsage};
 use std::path::{Path, PathBuf};
+use walkdir::WalkDir;
 
 impl VolumeService {
     /// Returns a volume by its name.
-    pub(crate) async fn volume(&self, name: &str) -> Result<Volume> {
+    pub async fn inspect(&self, name: &str) -> Result<Volume> {
         match self.get(name) {
             Some(volume) if volume.is_of_plugin() => self.refresh_volume(volume).await,
             Some(volume) => Ok(volume),
@@ -18,7 +19,7 @@ impl VolumeService {
     }
 
     /// Lists volumes by the filters `name label dangling driver`, with warnings for the user.
-    pub(crate) async fn volumes(&self, filters: &Filters) -> Result<(Vec<Volume>, Vec<String>)> {
+    pub async fn list(&self, filters: &Filters) -> Result<(Vec<Volume>, Vec<String>)> {
         check_filters(filters, &["name", "label", "dangling", "driver"])?;
         for value in filters.get("dangling").into_iter().flatten() {
             if !is_true(value) && !is_false(value) {
@@ -75,16 +76,7 @@ pub(super) async fn size_of(path: PathBuf) -> Result<u64> {
 }
 
 fn tree_size(path: &Path) -> u64 {
-    let mut total = 0;
-    let mut pending = vec![path.to_path_buf()];
-    while let Some(directory) = pending.pop() {
-        for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
-            match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => pending.push(entry.path()),
-                Ok(metadata) => total += metadata.len(),
-                Err(_) => {}
-            }
-        }
-    }
-    total
+    let entries =
+        WalkDir::new(path).min_depth(1).into_iter().flatten().flat_map(|it| it.metadata());
+    entries.filter(|it| !it.is_dir()).map(|it| it.len()).sum()
 }

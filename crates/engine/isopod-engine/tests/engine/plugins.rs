@@ -1,7 +1,6 @@
 //! Volumes of a plugin: who may delete them, and when the engine may forget them.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
@@ -32,18 +31,12 @@ impl Plugin {
     }
 
     fn serve(&self, stream: &UnixStream) -> Option<()> {
-        let mut reader = BufReader::new(stream);
-        let lines = reader.by_ref().lines().map_while(Result::ok);
-        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
-        let method = head.first()?.split(' ').nth(1)?;
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        reader.read_exact(&mut body).ok()?;
-
-        let request: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let answer = self.answer(method, request["Name"].as_str().unwrap_or_default()).to_string();
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", answer.len());
-        reader.into_inner().write_all((head + &answer).as_bytes()).ok()
+        let answered = isopod_testkit::mock::answer_one(stream, |request| {
+            let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+            let name = body["Name"].as_str().unwrap_or_default();
+            (200, self.answer(&request.target, name).to_string().into())
+        });
+        answered.ok()
     }
 
     fn answer(&self, method: &str, name: &str) -> Value {
@@ -91,7 +84,7 @@ fn check(test: impl AsyncFnOnce(&Bench, &Plugin) + Send + 'static) {
 
 async fn create(engine: &Engine, name: &str, driver: &str) -> isopod_engine::Result<Volume> {
     let request = CreateVolume { name: name.into(), driver: driver.into(), ..<_>::default() };
-    engine.create_volume(request).await
+    engine.volumes.create_volume(request).await
 }
 
 /// Tests whether the engine holds the name for the plugin. If not, a local volume takes it.
@@ -170,7 +163,7 @@ fn a_volume_that_only_the_plugin_knows_gets_no_empty_namesake() {
         assert_eq!(create(engine, "adopted", "").await.unwrap().driver, DRIVER);
         let options = [("from".to_owned(), "adopted".to_owned())].into();
         let copy = CreateVolume { name: "copy".into(), options, ..<_>::default() };
-        let error = engine.create_volume(copy).await.unwrap_err();
+        let error = engine.volumes.create_volume(copy).await.unwrap_err();
         assert!(error.to_string().contains("cannot be copied"), "{error}");
 
         engine.remove_volume("removed", false).await.unwrap();
@@ -190,17 +183,17 @@ fn a_container_that_a_plugin_keeps_from_going_keeps_its_local_volumes() {
             ..Mount::default()
         });
         let container = bench.create(&["true"], |it| it.host.mounts.extend(mounts)).await;
-        let (mut local, _) = engine.volumes(&Filters::default()).await.unwrap();
+        let (mut local, _) = engine.volumes.list(&Filters::default()).await.unwrap();
         local.retain(|volume| !volume.is_of_plugin());
         let local_count = || local.iter().filter(|volume| volume.mountpoint.exists()).count();
         let with_volumes = || RemoveContainer { volumes: true, ..RemoveContainer::default() };
 
         plugin.set_failing(true);
-        engine.remove_container(&container, with_volumes()).await.unwrap_err();
+        engine.containers.remove_container(&container, with_volumes()).await.unwrap_err();
         assert_eq!((local_count(), plugin.volumes().len()), (2, 1));
 
         plugin.set_failing(false);
-        engine.remove_container(&container, with_volumes()).await.unwrap();
+        engine.containers.remove_container(&container, with_volumes()).await.unwrap();
         assert_eq!((local_count(), plugin.volumes().len()), (0, 0));
     });
 }
