@@ -6,7 +6,8 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, Down, SetVariables};
 use isopod_app_commands::rollback::Target;
 use isopod_app_commands::{
-    Site, apps, checkpoints, fork, jobs, lifecycle, logs, releases, rollback, timeline, trash, variables,
+    Site, apps, checkpoints, fork, jobs, lifecycle, logs, releases, rollback, timeline, trash,
+    variables,
 };
 use isopod_command::Parsed;
 

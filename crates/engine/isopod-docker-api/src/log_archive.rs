@@ -291,7 +291,10 @@ fn tidy(data_root: &Path) -> io::Result<()> {
 }
 
 async fn all_containers(engine: &Engine) -> ApiResult<Vec<ContainerDetails>> {
-    Ok(engine.inspector.containers(ListContainers { all: true, ..ListContainers::default() }).await?)
+    Ok(engine
+        .inspector
+        .containers(ListContainers { all: true, ..ListContainers::default() })
+        .await?)
 }
 
 fn label<'a>(container: &'a ContainerDetails, name: &str) -> &'a str {

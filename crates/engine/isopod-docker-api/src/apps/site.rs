@@ -17,8 +17,8 @@ use std::time::Duration;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use isopod_app::{
-    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, RECORD_FILE, RESTORES_DIRECTORY, SITE_SOCKET,
-    TRASH_DIRECTORY,
+    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, RECORD_FILE, RESTORES_DIRECTORY,
+    SITE_SOCKET, TRASH_DIRECTORY,
 };
 use isopod_base::lock;
 use tokio::io::AsyncReadExt;
