@@ -87,6 +87,20 @@ async function variables(place: Place): Promise<void> {
   assert.deepEqual(await stored(), []);
 }
 
+async function past(): Promise<void> {
+  // The container that has printed this is gone.
+  await follow("Logs");
+  await page.getByRole("textbox", { name: "Text in the logs" }).fill("SERVING</b> shop/db");
+  await press("Search");
+  await see("web, release 2  <b>serving</b> shop/db:16", card("Search"));
+  await shoot("engine-search");
+
+  await follow("Timeline");
+  await card("Events").getByRole("listitem").filter({ hasText: "release" }).getByRole("button").first().click();
+  await see("<b>serving</b>", card("The chosen time"));
+  await shoot("engine-timeline");
+}
+
 async function scale(): Promise<void> {
   await follow("Overview");
   await confirm("Scale service web", 2);
@@ -161,7 +175,7 @@ export function applicationTests(): void {
   });
 
   scenario("an application on the engine is watched and rolled back", "", () =>
-    exercise("engine", overview, rollback, variables, scale),
+    exercise("engine", overview, rollback, past, variables, scale),
   );
 
   if (!process.env.DASHBOARD_LONG) return;

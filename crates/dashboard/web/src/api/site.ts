@@ -5,10 +5,13 @@ import type {
   AppSource,
   BackupSummary,
   CheckpointList,
+  Comparison,
   JobHistory,
+  LogLines,
   Operation,
   Output,
   Scope,
+  Timeline,
   VariableSummary,
 } from "../../generated/schema";
 import { type Live, poll } from "./live";
@@ -102,6 +105,29 @@ export function verdicts(name?: string) {
   return poll(`health/${query}`, name ? 5000 : 10_000, (signal) =>
     request<AppHealth[]>(`site/engine/v1/health${query}`, { signal }),
   );
+}
+
+type Query = Record<string, string>;
+
+/** Asks about an application's past, which the engine's server keeps. */
+function ask<T>({ name }: ProjectName, route: string, query: Query, signal?: AbortSignal) {
+  const path = `apps/${encodeURIComponent(name)}/${route}?${new URLSearchParams(query)}`;
+  return request<T>(`site/engine/v1/${path}`, { signal });
+}
+
+export function timeline(project: ProjectName, hours: number) {
+  return poll(`timeline/${project.name}/${hours}`, 30_000, (signal) => {
+    const since = new Date(Date.now() - hours * 3_600_000).toISOString();
+    return ask<Timeline>(project, "timeline", { since }, signal);
+  });
+}
+
+export function searchLogs(project: ProjectName, query: Query): Promise<LogLines> {
+  return ask(project, "logs", query);
+}
+
+export function compare(project: ProjectName, at: string): Promise<Comparison> {
+  return ask(project, "comparison", { at });
 }
 
 export function operations(project: ProjectName) {

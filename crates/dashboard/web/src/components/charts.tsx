@@ -11,19 +11,23 @@ import { Card } from "./layout";
 const HEIGHT_PX = 150;
 const MIN_SPAN_SECONDS = 30;
 
-interface Metric {
-  title: string;
-  unit?: string;
+/** The look of one kind of value. */
+export interface Scale {
   color: string;
   /** The least value at the top of the axis, so that noise near zero stays flat. */
   floor: number;
   /** The distances between ticks that the axis may use. */
   steps?: number[];
-  read(sample: Sample): number;
   format(value: number): string;
 }
 
-const CPU: Metric = {
+interface Metric extends Scale {
+  title: string;
+  unit?: string;
+  read(sample: Sample): number;
+}
+
+export const CPU: Metric = {
   title: "CPU",
   unit: "% of one core",
   color: "accent",
@@ -32,7 +36,7 @@ const CPU: Metric = {
   format: formatPercent,
 };
 
-const MEMORY: Metric = {
+export const MEMORY: Metric = {
   title: "Memory",
   color: "violet",
   floor: 2 ** 20,
@@ -70,13 +74,27 @@ export function UsageCharts({ source }: { source: Source<Sample[]> }) {
 }
 
 function Chart({ metric, samples }: { metric: Metric; samples: Sample[] }) {
+  const data: uPlot.AlignedData = [samples.map(({ time }) => time), samples.map(metric.read)];
+  const options = (width: number) => chartOptions(metric, width);
+  return <Plot label={`${metric.title} over time`} options={options} data={data} />;
+}
+
+interface PlotProps {
+  label: string;
+  /** It is called again only after a change of the theme. */
+  options(width: number): uPlot.Options;
+  data: uPlot.AlignedData;
+}
+
+/** Draws a chart as wide as its place. */
+export function Plot({ label, options, data }: PlotProps) {
   const element = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>();
   const theme = useTheme();
   useEffect(() => {
     const parent = element.current;
     if (!parent) return;
-    const chart = new uPlot(chartOptions(metric, parent.clientWidth), [[], []], parent);
+    const chart = new uPlot(options(parent.clientWidth), data, parent);
     const observer = new ResizeObserver(() =>
       chart.setSize({ width: parent.clientWidth, height: HEIGHT_PX }),
     );
@@ -86,14 +104,12 @@ function Chart({ metric, samples }: { metric: Metric; samples: Sample[] }) {
       observer.disconnect();
       chart.destroy();
     };
-  }, [metric, theme]);
-  useEffect(() =>
-    plot.current?.setData([samples.map(({ time }) => time), samples.map(metric.read)]),
-  );
-  return <div ref={element} role="img" aria-label={`${metric.title} over time`} />;
+  }, [theme]);
+  useEffect(() => plot.current?.setData(data));
+  return <div ref={element} role="img" aria-label={label} />;
 }
 
-function chartOptions({ color, floor, steps, format }: Metric, width: number): uPlot.Options {
+export function chartOptions({ color, floor, steps, format }: Scale, width: number): uPlot.Options {
   const axis = {
     stroke: themeColor("muted"),
     font: `11px ${getComputedStyle(document.body).fontFamily}`,

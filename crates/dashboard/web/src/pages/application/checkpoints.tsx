@@ -1,6 +1,6 @@
-// An application's checkpoints, and the return of its data to one.
+// An application's checkpoints, the return of its data to one, and forks.
 
-import type { Checkpoint } from "../../../generated/schema";
+import type { Checkpoint, CreateFork } from "../../../generated/schema";
 import type { Application } from "../../api/applications";
 import { type Plan, plan, submit } from "../../api/changes";
 import { useLive } from "../../api/live";
@@ -15,6 +15,17 @@ import { ReturnCard } from "./activity";
 
 function timeOf({ author }: Checkpoint): string {
   return new Date(author.time ?? "").toLocaleString();
+}
+
+export function forkAction(project: Application, time: string, fork: CreateFork): Action {
+  return {
+    verb: "Fork",
+    icon: "workloads",
+    subject: `${project.name} as of ${time}`,
+    warning: "A copy starts with the data of that checkpoint, cut off from the outside. It is deleted after a day.",
+    done: "The fork runs, and is listed among the applications.",
+    run: () => submit({ project, change: { fork } }),
+  };
 }
 
 export function CheckpointsTab({ application }: { application: Application }) {
@@ -46,6 +57,13 @@ function Checkpoints({ application: project }: { application: Application }) {
     { title: "Release", width: "100px", kind: "number", render: ({ release }) => release },
     { title: "Lacks", render: ({ gaps }) => gaps.join("; ") },
     { title: "Size", width: "110px", kind: "number", render: (it) => formatBytes(it.size_bytes) },
+    {
+      title: "Fork",
+      kind: "actions",
+      width: "56px",
+      isEssential: true,
+      render: (it) => <ActionButtons compact actions={[forkAction(project, timeOf(it), { checkpoint: it.id })]} />,
+    },
     {
       title: "Actions",
       kind: "actions",

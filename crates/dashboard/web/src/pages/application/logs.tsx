@@ -14,14 +14,20 @@ import { useLive } from "../../api/live";
 import { type Pod, referenceTo } from "../../api/objects";
 import { Logs } from "../../components/logs";
 import { Empty, Loaded } from "../../components/states";
+import { LogSearch } from "./search";
 
 const NO_CONTAINERS = (
   <Empty title="No containers" text="isopod compose logs --history has the logs of removed ones." />
 );
 
 export function LogsTab({ application }: { application: Application }) {
-  const Tab = application.namespace ? PodLogs : ContainerLogs;
-  return <Tab application={application} />;
+  if (application.namespace) return <PodLogs application={application} />;
+  return (
+    <>
+      {application.record && <LogSearch application={application} />}
+      <ContainerLogs application={application} />
+    </>
+  );
 }
 
 /** Returns a menu and its choice. That is at first the service with a domain, or one without a schedule. */

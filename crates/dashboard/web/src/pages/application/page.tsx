@@ -23,10 +23,12 @@ import { applicationHref, useWithJobs } from "./list";
 import { LogsTab } from "./logs";
 import { OverviewTab } from "./overview";
 import { ReleasesTab } from "./releases";
+import { TimelineTab } from "./timeline";
 import { VariablesTab } from "./variables";
 
 const TABS = {
   Overview: OverviewTab,
+  Timeline: TimelineTab,
   Releases: ReleasesTab,
   Logs: LogsTab,
   Variables: VariablesTab,

@@ -1,0 +1,162 @@
+// An application's metrics and events over hours or days, and a closer look at one time.
+
+import { useState } from "preact/hooks";
+import type { Comparison, LogLines, Timeline, TimelineEvent } from "../../../generated/schema";
+import type { Application } from "../../api/applications";
+import { useLive } from "../../api/live";
+import { plainText } from "../../api/logs";
+import { compare, searchLogs, timeline } from "../../api/site";
+import { CPU, MEMORY, type Scale } from "../../components/charts";
+import { ActionButtons } from "../../components/dialog";
+import { Card } from "../../components/layout";
+import { type Mark, PeriodChart, type Series } from "../../components/period-chart";
+import { Empty, Loaded, Notice } from "../../components/states";
+import { useTask } from "../../components/task";
+import { formatNumber } from "../../format";
+import { reveal } from "./activity";
+import { forkAction } from "./checkpoints";
+import { describeLine, FoundLines } from "./search";
+
+const PERIODS = { "1 hour": 1, "24 hours": 24, "7 days": 7 * 24, "30 days": 30 * 24 };
+const EVENTS_SHOWN = 200;
+const COUNT: Scale = { color: "accent", floor: 4, format: formatNumber };
+const DURATION: Scale = { color: "accent", floor: 4, format: (ms) => `${formatNumber(ms)} ms` };
+
+/** One step of the timeline, as it was examined. */
+interface Moment {
+  time: Date;
+  comparison: Comparison;
+  logs: LogLines;
+}
+
+function chartsOf({ domains, services, volumes }: Timeline): [string, Scale, Series[]][] {
+  const errors = domains.map(({ name, errors: values }) => ({
+    name: domains.length > 1 ? `errors of ${name}` : "errors",
+    values,
+    color: "bad-fill",
+  }));
+  const requests = domains.map(({ name, requests: values }) => ({ name, values }));
+  return [
+    ["Requests", COUNT, [...requests, ...errors]],
+    ["Latency, 95th percentile", DURATION, domains.map((it) => ({ ...it, values: it.p95_ms }))],
+    ["CPU", CPU, services.map((it) => ({ ...it, values: it.cpu_cores }))],
+    ["Memory", MEMORY, services.map((it) => ({ ...it, values: it.memory_bytes }))],
+    ["Volumes", MEMORY, volumes.map((it) => ({ ...it, values: it.size_bytes }))],
+  ];
+}
+
+function marksOf(events: TimelineEvent[]): Mark[] {
+  const mark = ({ time_s = 0, release, is_problem }: TimelineEvent) => ({
+    time: time_s,
+    label: `#${release}`,
+    color: is_problem ? "bad" : "muted",
+  });
+  return events.filter(({ kind }) => kind === "release").map(mark);
+}
+
+export function TimelineTab({ application }: { application: Application }) {
+  if (application.namespace) {
+    return <Empty title="No timeline" text="Only an engine keeps one of its applications." />;
+  }
+  return <History application={application} />;
+}
+
+function History({ application }: { application: Application }) {
+  const [hours, setHours] = useState(24);
+  const live = useLive(timeline(application, hours));
+  const moment = useTask<Moment>();
+  const choose = (seconds: number) => {
+    const stepS = live.data?.step_s ?? 60;
+    const start = Math.floor(seconds / stepS) * stepS;
+    const [since = "", until = ""] = [start, start + stepS].map((it) => new Date(it * 1000).toISOString());
+    const time = new Date(Math.min(seconds * 1000, Date.now()));
+    moment.run(async () => ({
+      time,
+      comparison: await compare(application, time.toISOString()),
+      logs: await searchLogs(application, { since, until, limit: "500" }),
+    }));
+  };
+
+  return (
+    <>
+      <div class="form-row">
+        <select aria-label="Period" value={hours} onChange={(it) => setHours(Number(it.currentTarget.value))}>
+          {Object.entries(PERIODS).map(([label, value]) => (
+            <option key={value} value={value}>
+              The last {label}
+            </option>
+          ))}
+        </select>
+        <input
+          type="datetime-local"
+          aria-label="Time to examine"
+          onChange={({ currentTarget: { value } }) => value && choose(Date.parse(value) / 1000)}
+        />
+      </div>
+      <Loaded live={live}>
+        {(all) => (
+          <>
+            {all.gaps.length > 0 && <Notice>{all.gaps.join("\n")}</Notice>}
+            <div class="columns">
+              {chartsOf(all)
+                .filter(([, , series]) => series.length > 0)
+                .map(([title, scale, series]) => (
+                  <PeriodChart
+                    key={title}
+                    {...{ title, scale, series }}
+                    times={all.times_s}
+                    marks={marksOf(all.events)}
+                    onChoose={choose}
+                  />
+                ))}
+            </div>
+            {moment.isRunning && <output class="loading">Examining that time…</output>}
+            {moment.error && <Notice>{moment.error.message}</Notice>}
+            {moment.result && <Examined application={application} moment={moment.result} />}
+            <Events all={all.events} onChoose={choose} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Examined({ application, moment }: { application: Application; moment: Moment }) {
+  const { time, comparison, logs } = moment;
+  const { symptoms, shifts, gaps, new_lines } = comparison;
+  const fork = forkAction(application, time.toLocaleString(), { at: time.toISOString() });
+  const newLines = new_lines.map(({ first, count }) => `${count} × ${describeLine(first)}`);
+  return (
+    <Card title="The chosen time" aside={<ActionButtons actions={[fork]} />}>
+      <div class="card-body form" ref={reveal}>
+        <strong>{time.toLocaleString()}</strong>
+        {[...symptoms, ...shifts, ...gaps].map((text) => (
+          <p key={text}>{plainText(text)}</p>
+        ))}
+        {newLines.length > 0 && <p class="muted">Lines that were not printed before:</p>}
+        {newLines.length > 0 && <pre class="value found-lines">{newLines.join("\n")}</pre>}
+        <p class="muted">The logs of that time:</p>
+        <FoundLines found={logs} />
+      </div>
+    </Card>
+  );
+}
+
+function Events({ all, onChoose }: { all: TimelineEvent[]; onChoose(seconds: number): void }) {
+  const entry = ({ time_s = 0, kind = "other", text = "", is_problem }: TimelineEvent) => (
+    <li key={`${time_s}/${text}`} class="entry-header">
+      <button type="button" class="link" onClick={() => onChoose(time_s)}>
+        {new Date(time_s * 1000).toLocaleString()}
+      </button>
+      <span class={`badge ${is_problem ? "bad" : "idle"}`}>{kind.replaceAll("_", " ")}</span>
+      <span>{plainText(text)}</span>
+    </li>
+  );
+  const aside = all.length > EVENTS_SHOWN && <span class="muted">the last {EVENTS_SHOWN}</span>;
+  return (
+    <Card title="Events" aside={aside}>
+      {all.length === 0 && <p class="note">None in this period.</p>}
+      <ul class="entries">{all.slice(-EVENTS_SHOWN).reverse().map(entry)}</ul>
+    </Card>
+  );
+}
