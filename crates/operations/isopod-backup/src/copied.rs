@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::{Engine, PROJECT_LABEL, name_of};
 
 /// The record of a service's definition that `isopod up` leaves on its containers.
-const RELEASE_ANNOTATION: &str = "io.isopod.compose.release";
+pub(crate) const RELEASE_ANNOTATION: &str = "io.isopod.compose.release";
 const SECRETS_DIRECTORY: &str = "/run/secrets/";
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -16,7 +16,9 @@ impl Converter<'_> {
     pub(crate) fn open_egress(&self, workload: &Workload, objects: &mut [Object]) -> Result<()> {
         let mut rules = Vec::new();
         for key in workload.networks.iter().map(|attachment| &attachment.network) {
-            let list = self.all.networks.get(key).and_then(|it| it.driver_opts.get(OPTION));
+            // A preview makes production's networks internal, and they keep their options.
+            let network = self.all.networks.get(key).filter(|it| !it.internal);
+            let list = network.and_then(|it| it.driver_opts.get(OPTION));
             for entry in list.into_iter().flat_map(|list| list.split(',')) {
                 let invalid =
                     format!("its option {OPTION} has {entry:?}, which is not ADDRESS:PORT");

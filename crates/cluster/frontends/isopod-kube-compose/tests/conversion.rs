@@ -597,3 +597,14 @@ fn only_a_port_on_loopback_follows_a_second_copy() {
     let error = convert("192.0.2.7:5432:5432").err().unwrap().to_string();
     assert!(error.contains("ports") && error.contains("192.0.2.7"), "{error}");
 }
+
+#[test]
+fn an_internal_network_opens_no_destination() -> Result<()> {
+    let top = "networks:
+  default: {internal: true, driver_opts: {io.isopod.network.egress: '192.0.2.1:25'}}
+  reach: {driver_opts: {io.isopod.network.egress: '192.0.2.2:443'}}
+";
+    let objects = outcome_with(top, "networks: [default, reach]", None)?;
+    assert!(objects.contains("192.0.2.2/32") && !objects.contains("192.0.2.1/32"), "{objects}");
+    Ok(())
+}

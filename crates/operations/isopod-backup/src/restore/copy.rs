@@ -368,6 +368,9 @@ impl Renaming<'_> {
             }
         }
 
+        if !self.is_online {
+            super::reach::drop_inherited_label(container);
+        }
         let host = &mut container.host_config;
         host.annotations.retain(|key, _| !key.starts_with(COMPOSE_ANNOTATIONS));
         host.container_id_file.clear();

@@ -4,13 +4,29 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_service::reach::{Destinations, LABEL, NETWORK_OPTION};
-use isopod_docker_types::{EndpointSettings, NetworkInspect};
+use isopod_docker_types::{ContainerInspect, EndpointSettings, NetworkInspect};
 use isopod_kube_client::Object;
 use isopod_kube_workload::WORKLOAD_LABEL;
 use serde_json::{Value, json};
 
+use crate::copied::RELEASE_ANNOTATION;
 use crate::engine::name_of;
 use crate::manifest::Manifest;
+use crate::output::warn;
+
+/// Removes the label unless the recorded definition of the container's service has it. A container
+/// also has its image's labels, and an image must not open its own way out.
+pub(super) fn drop_inherited_label(container: &mut ContainerInspect) {
+    let record = container.host_config.annotations.get(RELEASE_ANNOTATION);
+    let record = record.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let is_own = record.is_some_and(|it| !it["service"]["labels"][LABEL].is_null());
+    if !is_own && container.config.labels.remove(LABEL).is_some() {
+        warn(format!(
+            "{}: the label {LABEL} opens nothing, since isopod has not seen it in a compose file",
+            name_of(container)
+        ));
+    }
+}
 
 /// Gives each container with destinations one more network, which leads only there. `labels` are
 /// those of the copy's networks.
@@ -72,4 +88,26 @@ pub(super) fn open_for_pod(pod: &mut Value) -> Result<Option<Value>> {
             "egress": Value::from_iter(rules),
         },
     })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_compose_file_opens_a_destination() {
+        for (record, is_kept) in [
+            (Some(json!({"service": {"labels": {LABEL: "192.0.2.7:25"}}})), true),
+            (Some(json!({"service": {"image": "labelled"}})), false),
+            (None, false),
+        ] {
+            let mut container = ContainerInspect::default();
+            container.config.labels.insert(LABEL.to_owned(), "192.0.2.7:25".to_owned());
+            let annotation = record.map(|it| (RELEASE_ANNOTATION.to_owned(), it.to_string()));
+            container.host_config.annotations.extend(annotation);
+
+            drop_inherited_label(&mut container);
+            assert_eq!(container.config.labels.contains_key(LABEL), is_kept);
+        }
+    }
 }
