@@ -1,19 +1,19 @@
 //! Keeps stored variables out of a report on pods, which people paste into tickets.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Result;
 use isopod_app::Source;
 use isopod_app_service::Secrets;
 use isopod_diagnosis::Report;
-use isopod_kube_client::{Client, Query};
+use isopod_kube_client::{Client, Config, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::Secret;
 
 use crate::Address;
 use crate::compose::history::SOURCE_TYPE;
 use crate::compose::{document, variables};
-use crate::server::{self, Policy};
 
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
@@ -22,14 +22,9 @@ const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 pub async fn conceal(address: &Address, report: &mut Report) {
     let mut namespaces = BTreeSet::from_iter(report.problems.iter().map(|it| it.namespace.clone()));
     namespaces.remove("");
-    if namespaces.is_empty() {
-        return;
-    }
-    // A cluster that applications cannot be deployed to from here has none of their variables.
-    let Ok(connection) = server::connect(address, Policy::Running).await else { return };
 
     for namespace in namespaces {
-        let secrets = read(&connection.client, &namespace).await;
+        let secrets = read(address, &namespace).await;
         for problem in report.problems.iter_mut().filter(|it| it.namespace == namespace) {
             let Ok(secrets) = &secrets else {
                 problem.log = Vec::from_iter(problem.log.first().map(|_| WITHHELD.to_owned()));
@@ -43,7 +38,12 @@ pub async fn conceal(address: &Address, report: &mut Report) {
     }
 }
 
-async fn read(client: &Client, namespace: &str) -> Result<Secrets> {
+async fn read(address: &Address, namespace: &str) -> Result<Secrets> {
+    // The report is of the cluster that kubectl finds, which may be that of `~/.kube/config`.
+    let path = address.kubeconfig.as_deref().map(Path::new);
+    let config = Config::load(path, address.context.as_deref())?;
+    let client = &Client::new(&config, crate::MANAGER)?;
+
     let list = async |kind: &str| {
         let query = Query { fields: format!("type={kind}"), ..Query::in_namespace(namespace) };
         match objects::list::<Secret>(client, &query).await {
@@ -61,4 +61,25 @@ async fn read(client: &Client, namespace: &str) -> Result<Secrets> {
         all.push(document::decode::<Source>(&secret)?.stored);
     }
     Ok(Secrets::of(all))
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_diagnosis::Problem;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_log_is_withheld_if_the_cluster_cannot_be_asked() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "clusters: [").unwrap();
+        let kubeconfig = Some(file.path().display().to_string());
+        let address = Address { kubeconfig, ..Address::default() };
+
+        let log = vec!["password=secret".to_owned()];
+        let problem = Problem { namespace: "shop".into(), log, ..Problem::default() };
+        let mut report = Report { problems: vec![problem], ..Report::default() };
+        Box::pin(conceal(&address, &mut report)).await;
+        assert_eq!(report.problems[0].log, [WITHHELD]);
+    }
 }
