@@ -5,14 +5,17 @@ use std::path::Path;
 
 use anyhow::Result;
 use isopod_app_service::{check_mounts, is_data_path};
-use isopod_compose::Project;
+use isopod_compose::{Node, Project};
 use isopod_compose_executor::{data, exposure};
 use isopod_kube_client::{Client, Object, Query};
-use isopod_kube_compose::{Application, PROJECT_LABEL};
+use isopod_kube_compose::{
+    ANONYMOUS_VOLUME, Application, PROJECT_LABEL, REPLACED_PATH, VOLUME_NAME,
+};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::Volume;
 use isopod_kube_workload::object_name;
 use isopod_transaction::review::Mount;
+use serde_json::Value;
 
 use super::{controllers, written_mounts};
 use crate::compose::volumes::Deployed;
@@ -58,7 +61,8 @@ pub(crate) fn compare(project: &Project, deployed: &Deployed, application: &Appl
     let is_left_alone =
         |it: &&Controller| project.disabled.keys().any(|name| object_name(name) == it.workload());
     let users = new.iter().chain(old.iter().filter(is_left_alone));
-    let sources = users.flat_map(|it| &it.pod().volumes).filter_map(source_of).collect();
+    let mut sources = disabled_sources(project, &deployed.claims);
+    sources.extend(users.flat_map(|it| &it.pod().volumes).filter_map(source_of));
 
     let is_contested = |controller: &&Controller| {
         let service =
@@ -116,6 +120,35 @@ pub(crate) fn claim_source(name: &str) -> String {
     format!("the claim {name}")
 }
 
+/// Returns the claims and paths that the files give to disabled services. After `down`, no controller
+/// shows them.
+fn disabled_sources(project: &Project, claims: &[Value]) -> BTreeSet<String> {
+    let mut sources = BTreeSet::new();
+    let mut volumes = BTreeSet::new();
+    for mount in project.disabled.values().flat_map(|service| service.items("volumes")) {
+        let Some(source) = mount.get("source").and_then(Node::as_str) else { continue };
+        if mount.get("type").and_then(Node::as_str) == Some("bind") {
+            sources.insert(source.to_owned());
+        } else {
+            // The project drops the declaration of a volume that no enabled service uses.
+            let name = project.volumes.get(source).and_then(|it| it.get("name")?.as_str());
+            let default = format!("{}_{source}", project.name);
+            volumes.insert(name.map_or(default, str::to_owned));
+        }
+    }
+
+    let is_mounted = |claim: &&Value| {
+        let anonymous = claim.annotation(ANONYMOUS_VOLUME).and_then(|it| it.split_once(':'));
+        anonymous.is_some_and(|(service, _)| project.disabled.contains_key(service))
+            || claim.annotation(VOLUME_NAME).is_some_and(|name| volumes.contains(name))
+            || claim.annotation(REPLACED_PATH).is_some_and(|path| sources.contains(path))
+    };
+    let mounted =
+        Vec::from_iter(claims.iter().filter(is_mounted).map(|it| claim_source(it.name())));
+    sources.extend(mounted);
+    sources
+}
+
 fn mounts(
     project: &Project,
     controllers: &[Controller],
@@ -140,5 +173,35 @@ fn source_of(volume: &Volume) -> Option<String> {
         (Some(claim), _) => Some(claim_source(claim)),
         (_, Some(path)) if is_data_path(Path::new(path)) => Some(path.to_owned()),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_compose::{LoadOptions, Service, parse_yaml};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_disabled_service_keeps_what_its_file_mounts() {
+        let text = "{volumes: [{type: volume, source: rows}, {type: bind, source: /srv/files}]}";
+        let node = parse_yaml(text, "test").unwrap().remove(0);
+        let mut project = Project::empty(&LoadOptions::default());
+        project.name = "shop".into();
+        project.disabled.insert("db".into(), Service { name: "db".into(), node });
+
+        let claims = [
+            ("rows", json!({VOLUME_NAME: "shop_rows"})),
+            ("old", json!({VOLUME_NAME: "shop_old"})),
+            ("db-1", json!({ANONYMOUS_VOLUME: "db:/d"})),
+            ("tool-1", json!({ANONYMOUS_VOLUME: "tool:/d"})),
+        ];
+        let claims =
+            claims.map(|(name, all)| json!({"metadata": {"name": name, "annotations": all}}));
+        assert_eq!(
+            Vec::from_iter(disabled_sources(&project, &claims)),
+            ["/srv/files", "the claim db-1", "the claim rows"]
+        );
     }
 }
