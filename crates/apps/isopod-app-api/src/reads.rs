@@ -148,6 +148,8 @@ pub struct TrashEntry {
     pub id: String,
     /// The application's name.
     pub application: String,
+    /// The namespace that holds it, on a cluster. Any user of that namespace can write an entry.
+    pub namespace: Option<String>,
     /// The command.
     pub author: Author,
     /// The time at which it is erased, unless the disk needs the space earlier, in RFC 3339.

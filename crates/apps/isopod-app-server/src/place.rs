@@ -114,11 +114,31 @@ impl<'a> Search<'a> {
             warn(format!("the cluster's trash cannot be read: {error:#}"));
             Vec::new()
         });
-        let entry = entries.into_iter().flatten().find(|it| it.id == id && it.application == name);
-        let Some(entry) = entry else { return Ok(None) };
+        let named = address.namespace.as_ref();
+        let mut entries = Vec::from_iter(entries.into_iter().flatten());
+        entries.retain(|it| it.id == id && it.application == name);
+        entries.retain(|it| named.is_none_or(|namespace| *namespace == it.namespace));
+        let Some(entry) = entries.pop() else { return Ok(None) };
+
+        // Any user of a namespace can write an entry there, with any ID and application.
+        ensure!(
+            entries.is_empty(),
+            "several namespaces have an entry {id}: choose one with --cluster --namespace"
+        );
+        let recorded = self.recorded(name).await?;
+        let expected = match &recorded {
+            Some(Place::Cluster { namespace }) => namespace.clone(),
+            _ => entry.default_namespace(),
+        };
+        ensure!(
+            named.is_some() || entry.namespace == expected,
+            "the entry {id} is in the namespace {0}, not in {expected}: if you trust it, add \
+             --cluster --namespace {0}",
+            entry.namespace
+        );
 
         if effect == Effect::Starts {
-            let is_elsewhere = matches!(self.recorded(name).await?, Some(Place::Elsewhere { .. }));
+            let is_elsewhere = matches!(recorded, Some(Place::Elsewhere { .. }));
             let runs_here =
                 containers(self.engine, name).await?.iter().any(|it| it.state == "running");
             ensure!(!is_elsewhere && !runs_here, "{name} has left the cluster: move it back first");

@@ -138,7 +138,7 @@ async fn down(host: Host, flags: Parsed) -> Result<i32> {
     let terms = lifecycle::down_terms(&flags)?;
     ensure!(
         !(terms.volumes && flags.on("cluster")),
-        "a cluster has no trash, so its volumes are deleted only by this command on one of its servers"
+        "this client cannot delete a cluster's volumes: run this command on one of its servers"
     );
     let (site, services) = open_with(host, &flags, &flags.operands)?;
     submit(&site, Change::Down(Down { services, ..terms })).await

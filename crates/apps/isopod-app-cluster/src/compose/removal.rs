@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use isopod_app::Application;
+use isopod_app_service::consent;
 use isopod_command::Parsed;
 use isopod_compose::{Node, Project};
 use isopod_kube_client::{Client, Object, Query, Resource};
@@ -21,7 +22,7 @@ use super::remains::Remains;
 use super::review::{settle, with_remains};
 use super::trash::{Doomed, Entry};
 use super::volumes::Deployed;
-use super::{Loaded, data, load, lock, of_services, warn};
+use super::{Loaded, data, load, lock, of_services, variables, warn};
 use crate::Address;
 use crate::commands::{delete, delete_quietly};
 use crate::console::stdout;
@@ -147,15 +148,17 @@ pub(crate) async fn remove(
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
 
     let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
-    let own_claims = if named.is_empty() { client.list(&claims, whole).await? } else { Vec::new() };
     let why_kept = |claim: &Value| match volumes {
         Volumes::Keep { flags } => Some(format!("{flags} deletes it")),
         _ => reason_to_keep(claim, project, volumes == Volumes::DeleteAll).map(str::to_owned),
     };
 
+    let doomed_among = |all: &[Value]| {
+        Vec::from_iter(all.iter().filter(|claim| why_kept(claim).is_none()).cloned())
+    };
+
     let doomed = objects(client, &selected).await?;
-    let doomed_claims =
-        Vec::from_iter(own_claims.iter().filter(|claim| why_kept(claim).is_none()).cloned());
+    let doomed_claims = doomed_among(&list_claims(client, whole, named).await?);
     if is_dry_run {
         for object in doomed.iter().map(|(_, object)| object).chain(&doomed_claims) {
             writeln!(stdout(), "delete {}", label(object))?;
@@ -172,17 +175,25 @@ pub(crate) async fn remove(
     };
     application.was_sent |= is_sent;
     let is_whole = named.is_empty() && doomed.iter().any(|(kind, _)| CONTROLLERS.contains(kind));
-    let deleted = doomed_claims.iter().map(|claim| claim.name().to_owned()).collect();
-    let removal = review::Removal { is_whole, deleted, detached: BTreeSet::new() };
-    settle(&project.name, review::removal(&application, &removal), &mut accepted)?;
+    let losses = |doomed_claims: &[Value]| {
+        let deleted = doomed_claims.iter().map(|claim| claim.name().to_owned()).collect();
+        let removal = review::Removal { is_whole, deleted, detached: BTreeSet::new() };
+        review::removal(&application, &removal)
+    };
+    settle(&project.name, losses(&doomed_claims), &mut accepted)?;
 
     if doomed.is_empty() && matches!(volumes, Volumes::Keep { .. }) {
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
     }
 
-    let has_grace =
-        application.is_guarded() && !skips_trash && (is_whole || !doomed_claims.is_empty());
     let work = async {
+        // A release that had the lock until now may have created claims, or got their volumes.
+        let own_claims = list_claims(client, whole, named).await?;
+        let doomed_claims = doomed_among(&own_claims);
+        consent(losses(&doomed_claims), &accepted)?;
+
+        let has_grace =
+            application.is_guarded() && !skips_trash && (is_whole || !doomed_claims.is_empty());
         let mut entry = None;
         if has_grace {
             let (id, doomed) =
@@ -227,7 +238,16 @@ pub(crate) async fn remove(
     lock::hold(client, &project.name, whole, "down", work).await
 }
 
-/// Notes the data that stays of a server's application, or forgets the application if none does.
+/// Lists the claims that a `down` may delete. One of `named` services deletes none.
+async fn list_claims(client: &Client, whole: &Query, named: &[String]) -> Result<Vec<Value>> {
+    if !named.is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(client.list(&Resource::PERSISTENT_VOLUME_CLAIMS, whole).await?)
+}
+
+/// Notes the data that stays of a server's application, or forgets the application if neither data nor
+/// variables do.
 async fn leave_remains(
     client: &Client,
     project: &Project,
@@ -243,7 +263,10 @@ async fn leave_remains(
     sources
         .retain(|source| deleted.iter().all(|claim| *source != data::claim_source(claim.name())));
 
-    if sources.is_empty() && deployed.claims.len() == deleted.len() {
+    // Variables that cannot be read may still be there.
+    let store = variables::Store::new(client, &project.name, &whole.namespace);
+    let lacks_variables = store.read().await.is_ok_and(|it| it.variables.own.is_empty());
+    if sources.is_empty() && deployed.claims.len() == deleted.len() && lacks_variables {
         return Remains::delete(client, &project.name, whole).await;
     }
     Remains::new(record, sources).save(client, &project.name, whole).await

@@ -16,6 +16,7 @@ use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{PersistentVolumeClaim, Secret};
+use isopod_kube_workload::object_name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -27,6 +28,9 @@ use crate::commands::delete_quietly;
 use crate::console::{self, stderr};
 use crate::lifecycle::view;
 
+/// The annotation of a claim in the trash with its earlier name, by which backups may exclude it.
+pub const FORMER_NAME: &str = "isopod.io/former-name";
+const NAME_PREFIX: &str = "isopod-trash-";
 const ENTRY_TYPE: &str = "isopod.io/trash";
 const OBJECT_TYPE: &str = "isopod.io/trash-object";
 /// The label of all objects of an entry, with its ID. They lack the project's, so no command of the
@@ -35,6 +39,8 @@ const LABEL: &str = "isopod.io/trash";
 /// The kinds that hold the record, the releases and their files. A release creates all others.
 const STORES: [Resource; 2] = [Resource::SECRETS, Resource::CONFIG_MAPS];
 const TIDY_INTERVAL: Duration = Duration::from_secs(30);
+/// The time for which a taken lock is watched. It suffices to break that of a dead holder.
+const LOCK_PATIENCE: Duration = Duration::from_secs(25);
 
 /// What one command has deleted or replaced.
 #[derive(Serialize, Deserialize)]
@@ -125,6 +131,8 @@ impl Entry {
                     .variables,
             };
 
+            entry.check_volumes(client).await?;
+
             // The entry comes first, so that no secret of a release can outlast the grace.
             entry.store(client, &name(id), ENTRY_TYPE, &entry).await?;
             for (number, object) in stores.iter().enumerate() {
@@ -145,6 +153,12 @@ impl Entry {
     #[must_use]
     pub fn data(&self) -> Vec<String> {
         self.claims.iter().map(|claim| claim.name().to_owned()).collect()
+    }
+
+    /// Returns the namespace that its application has unless another is chosen.
+    #[must_use]
+    pub fn default_namespace(&self) -> String {
+        object_name(&self.application)
     }
 
     pub(super) fn announce(&self) -> Result<()> {
@@ -224,15 +238,15 @@ async fn tidy(client: &Client, now: Timestamp) -> Result<()> {
     // An entry that cannot be read may be a newer isopod's, and `trash ls` reports it.
     for entry in list(client).await?.into_iter().flatten() {
         let has_expired = entry.expires().nanos() <= now.nanos();
-        if !has_expired && !entry.fills_a_short_disk(client).await? {
-            continue;
-        }
-
         let Entry { id, application, namespace, .. } = &entry;
-        let query = query_of(application, namespace);
-        let work = erase(client, namespace, id);
-        if lock::hold_if_free(client, application, &query, "trash erase", work).await?.is_none() {
-            continue;
+        match Box::pin(erase_if_due(client, &entry, has_expired)).await {
+            Ok(true) => {}
+            Ok(false) => continue,
+            Err(error) if super::is_outage(&error) => return Err(error),
+            Err(error) => {
+                tracing::warn!(namespace, id, "cannot erase an entry of the trash: {error:#}");
+                continue;
+            }
         }
         if !has_expired {
             tracing::warn!(application, id, "erased an entry of the trash to free the disk");
@@ -242,6 +256,25 @@ async fn tidy(client: &Client, now: Timestamp) -> Result<()> {
         tracing::info!(application, id, "an entry of the trash has expired");
     }
     Ok(())
+}
+
+/// Erases an entry that has expired or fills a short disk, and reports whether it has done so.
+async fn erase_if_due(client: &Client, entry: &Entry, has_expired: bool) -> Result<bool> {
+    if !has_expired && !entry.fills_a_short_disk(client).await? {
+        return Ok(false);
+    }
+
+    let Entry { id, application, namespace, .. } = entry;
+    let query = query_of(application, namespace);
+    let work = erase(client, namespace, id);
+    if lock::hold_if_free(client, application, &query, "trash erase", work).await?.is_some() {
+        return Ok(true);
+    }
+
+    // No other command may ever come for an application that is down. The next round tries again.
+    let free = lock::await_free(client, application, namespace);
+    tokio::time::timeout(LOCK_PATIENCE, free).await.unwrap_or(Ok(()))?;
+    Ok(false)
 }
 
 /// Lists a project's Secrets and ConfigMaps, as they can be created again.
@@ -261,7 +294,7 @@ async fn list_stores(client: &Client, query: &Query) -> Result<Vec<Value>> {
 }
 
 fn name(id: &str) -> String {
-    format!("isopod-trash-{id}")
+    format!("{NAME_PREFIX}{id}")
 }
 
 fn parts_of(namespace: &str, id: &str) -> Query {

@@ -50,8 +50,7 @@ async fn list(trash: &Trash, search: &Search<'_>) -> Result<TrashList> {
     let mut list = TrashList::default();
     for entry in all {
         match entry {
-            // The directories that a restore has replaced on this node are part of the cluster's entry.
-            Ok(entry) => match list.entries.iter_mut().find(|it| it.id == entry.id) {
+            Ok(entry) => match list.entries.iter_mut().find(|it| is_part_of(&entry, it)) {
                 Some(whole) => whole.data.extend(entry.data),
                 None => list.entries.push(entry),
             },
@@ -62,12 +61,18 @@ async fn list(trash: &Trash, search: &Search<'_>) -> Result<TrashList> {
     Ok(list)
 }
 
+/// Reports whether `part` has the directories on this node that belong to the cluster's entry `whole`.
+fn is_part_of(part: &TrashEntry, whole: &TrashEntry) -> bool {
+    part.namespace.is_none() && part.id == whole.id && part.application == whole.application
+}
+
 fn cluster_summary(entry: cluster::Entry) -> TrashEntry {
     TrashEntry {
         data: entry.data(),
         expires: entry.expires().rfc3339(),
         id: entry.id,
         application: entry.application,
+        namespace: Some(entry.namespace),
         author: entry.author,
     }
 }
@@ -80,6 +85,7 @@ fn summary(entry: Entry) -> TrashEntry {
         expires: entry.expires().rfc3339(),
         id: entry.id,
         application: entry.application,
+        namespace: None,
         author: entry.author,
     }
 }

@@ -72,6 +72,26 @@ is 'two two other first-key' state
 isopod trash erase "$(newest)"
 await is 1 volumes
 
+# A quota that refuses the claim in the trash leaves the volume with its own.
+phase() { isopod kubectl get -n shop pvc/rows -o 'jsonpath={.status.phase}'; }
+isopod kubectl create quota -n shop claims --hard persistentvolumeclaims=1
+await is 1 isopod kubectl get -n shop resourcequota/claims -o 'jsonpath={.status.used.persistentvolumeclaims}'
+fails 'cannot move the claim rows' down --volumes --accept delete:rows
+interrupted=$(newest)
+is Bound phase
+isopod kubectl delete -n shop resourcequota/claims
+
+# A volume that is reserved for an interrupted entry passes to the next one.
+isopod kubectl patch "$(isopod kubectl get pv -o name)" --type merge \
+    --patch "{\"spec\": {\"claimRef\": {\"name\": \"isopod-trash-$interrupted-0\", \"uid\": null}}}"
+await is Lost phase
+down --volumes --accept delete:rows
+fails 'no longer has rows' isopod trash restore "$interrupted"
+isopod trash restore "$(newest)"
+isopod trash restore "$interrupted"
+is 'two two other first-key' state
+is 0 entries
+
 # A restore keeps the writes since its backup.
 isopod backup --path /var/lib/files
 write three
@@ -90,12 +110,29 @@ isopod kubectl patch -n shop deployment/db --type json --patch \
     '[{"op": "add", "path": "/spec/template/spec/containers/0/command", "value": ["sh", "-c", "echo refused $KEY; exit 1"]}]'
 await sh -c 'isopod explain shop | grep "refused <stored KEY>"'
 
-# An entry whose week has passed goes with its volume.
+# A claim that backups leave out stays so in the trash.
+isopod kubectl annotate -n shop pvc/rows isopod.io/backup=false
 down --volumes --accept delete:rows
-entry=secret/isopod-trash-$(newest)
+id=$(newest)
+entry=secret/isopod-trash-$id
+isopod kubectl get -n shop "pvc/isopod-trash-$id-0" -o json |
+    jq -e '.metadata.annotations | .["isopod.io/backup"] == "false" and .["isopod.io/former-name"] == "rows"'
+
+# An entry's copy in another namespace does not pass for the application's.
+isopod kubectl create namespace tenant
+isopod kubectl get -n shop "$entry" -o json | jq '.metadata |= {name, labels, annotations, namespace: "tenant"}' |
+    isopod kubectl create -f -
+[[ $(isopod trash ls) == *tenant* ]]
+fails 'several entries' isopod trash restore "$id"
+
+# An entry whose week has passed goes with its volume, although a dead command has the lock.
+isopod kubectl create -n shop -f - <<<'{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "shop--lock"}}'
 aged=$(isopod kubectl get -n shop "$entry" -o json |
     jq -c '{data: {document: (.data.document | @base64d | fromjson | .content.author.time = "2020-01-01T00:00:00Z" | tojson | @base64)}}')
 isopod kubectl patch -n shop "$entry" --patch "$aged"
-await is 0 entries
+await is 1 entries
+fails '--namespace tenant' isopod trash restore "$id"
+isopod trash erase --cluster --namespace tenant "$id"
+is 0 entries
 await is 0 volumes
 is '' isopod kubectl get -n shop secrets -l isopod.io/trash -o name

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
+use isopod_app_cluster::trash::FORMER_NAME;
 use isopod_kube_client::{Discovery, Object, Query, Resource};
 use isopod_restic::{Content, Part};
 use serde::Deserialize;
@@ -276,7 +277,12 @@ impl Inventory {
         let namespace = claim.map(|claim| claim.namespace.clone()).unwrap_or_default();
         let name = claim.map(|claim| claim.name.clone()).unwrap_or_default();
         let label = manifest::claim_name(&namespace, &name, &volume_name);
-        let is_left_out = self.is_left_out(&label, &claim.unwrap_or(&volume.metadata).annotations);
+        let annotations = &claim.unwrap_or(&volume.metadata).annotations;
+        // A claim in the trash has another name than the one that the user has excluded.
+        let was_excluded = annotations.get(FORMER_NAME).is_some_and(|former| {
+            self.is_excluded(&manifest::claim_name(&namespace, former, &volume_name))
+        });
+        let is_left_out = self.is_left_out(&label, annotations) || was_excluded;
 
         let is_here = place.own_node.is_some_and(|node| spec.is_on(node));
         let local_path = if is_here { spec.path() } else { None };

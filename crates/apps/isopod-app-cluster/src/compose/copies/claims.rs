@@ -180,8 +180,9 @@ pub(in crate::compose) async fn hand_over(
     from: &Key,
     claim: &PersistentVolumeClaim,
 ) -> Result<()> {
-    reserve(client, from, claim).await?;
+    // A quota may refuse the claim, and `from` must then still have its volume.
     rollout::create_missing(client, &claim.to_json()).await?;
+    reserve(client, from, claim).await?;
     if await_bound(client, &claim.key()).await?.spec.volume_name != claim.spec.volume_name {
         bail!("somebody else has created the claim {}; delete it", claim.key());
     }
@@ -193,8 +194,7 @@ pub(in crate::compose) async fn hand_over(
 async fn reserve(client: &Client, from: &Key, claim: &PersistentVolumeClaim) -> Result<()> {
     let volume: PersistentVolume =
         objects::get(client, &Key::new("", &claim.spec.volume_name)).await?;
-    let owner = volume.spec.claim_ref.as_ref().map(|it| Key::new(&it.namespace, &it.name));
-    if owner.as_ref() == Some(from) {
+    if owner(&volume).as_ref() == Some(from) {
         let reference = json!({"name": claim.name(), "uid": null, "resourceVersion": null});
         let patch = json!({"spec": {"claimRef": reference}});
         client
@@ -202,6 +202,11 @@ async fn reserve(client: &Client, from: &Key, claim: &PersistentVolumeClaim) -> 
             .await?;
     }
     Ok(())
+}
+
+/// Returns the claim to which a volume is bound, or for which it is reserved.
+pub(in crate::compose) fn owner(volume: &PersistentVolume) -> Option<Key> {
+    volume.spec.claim_ref.as_ref().map(|it| Key::new(&it.namespace, &it.name))
 }
 
 /// Deletes a staging claim, and with it the volume that it still has.

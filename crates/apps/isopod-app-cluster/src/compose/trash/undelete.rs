@@ -70,6 +70,7 @@ impl Deployed {
         if started.is_err() {
             warn("the data is back, but its release has not started: use `isopod up`");
         }
+        // `put_back` has seen each volume bound to its own claim, so the entry holds no data any more.
         self.erase_entry(&entry).await.and(started)
     }
 
@@ -237,7 +238,11 @@ async fn claims_in_the_way(client: &Client, entry: &Entry) -> Result<Vec<Value>>
         if is_back || volume.is_empty() {
             continue;
         }
-        ensure!(pair.is_in_trash(client).await?, "the trash no longer has {}", pair.own.name());
+        ensure!(
+            pair.is_in_trash(client).await?,
+            "this entry no longer has {}: bring it back first, if `isopod trash ls` shows it in a later one",
+            pair.own.name()
+        );
         in_the_way.extend(present);
     }
     Ok(in_the_way)
