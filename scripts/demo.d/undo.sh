@@ -73,6 +73,12 @@ show isopod checkpoints --host ssh://root@server
 
 say "5. The next migration works on an empty table, and a rehearsal tries it on the real orders"
 migration 'ALTER TABLE orders ADD price; CREATE UNIQUE INDEX prices ON orders (ifnull(price, 0))'
-! show isopod up --host ssh://root@server --rehearse || fail "the rehearsal has passed"
+! said=$(show isopod up --host ssh://root@server --rehearse 2>&1) || fail "the rehearsal has passed: $said"
+printf '%s\n' "$said"
+case $said in
+*'UNIQUE constraint failed'*) ;;
+*'a fork needs'* | *'short of space'*) note "Skipped: this disk has no room for a fork, so the migration was not tried." ;;
+*) fail "the rehearsal has failed, but not for the migration" ;;
+esac
 show sql .schema
 [ "$(sql .schema)" = 'CREATE TABLE orders (item);' ] || fail "the migration has touched production"

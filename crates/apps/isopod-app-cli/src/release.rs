@@ -98,7 +98,8 @@ impl<'a> Draft<'a> {
             renew_volumes: executor.renew_volumes,
             backup: flags.on("backup"),
             rehearsal: match flags.given("rehearse") {
-                true => flags.on("rehearse").then_some(Rehearsal::ByFlag),
+                true if flags.on("rehearse") => Some(Rehearsal::ByFlag),
+                true => Some(Rehearsal::Declined),
                 false => project.is_rehearsed()?.then_some(Rehearsal::ByFile),
             },
             wait_timeout_s: wait_timeout_s(flags),

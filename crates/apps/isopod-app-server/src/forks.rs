@@ -31,6 +31,10 @@ pub(crate) fn parse(application: &str, terms: &CreateFork) -> Result<ForkRequest
         if label.is_empty() || label == REHEARSAL_LABEL {
             return Err(invalid("--label cannot be empty, or `rehearsal`"));
         }
+        // The volume `b_c` of the fork `a` would be the volume `c` of the fork `a_b`.
+        if label.contains('_') {
+            return Err(invalid("--label cannot have an underscore: use a hyphen"));
+        }
     }
     let lifetime_s = lifetime_s.unwrap_or(DAY_S);
     if !(1..=LIFETIME_MAX_S).contains(&lifetime_s) {

@@ -20,14 +20,17 @@ const KEPT_FIELDS: &str = "attach blkio_config cap_add cap_drop command configs 
     cpu_shares cpus cpuset depends_on deploy dns dns_opt dns_search domainname entrypoint environment \
     expose extra_hosts group_add healthcheck hostname image init ipc links mem_limit mem_swappiness \
     memswap_limit network_mode networks pid pids_limit platform post_start pre_start pre_stop profiles \
-    read_only restart runtime secrets security_opt shm_size stdin_open stop_grace_period stop_signal \
-    storage_opt sysctls tmpfs tty ulimits user userns_mode volumes volumes_from working_dir x-isopod";
+    read_only restart secrets security_opt shm_size stdin_open stop_grace_period stop_signal \
+    storage_opt sysctls tmpfs tty ulimits user volumes volumes_from working_dir x-isopod";
 /// The fields whose loss changes nothing for the program. Labels and log drivers address outsiders.
 const NEEDLESS_FIELDS: &str = "annotations container_name env_file label_file labels logging \
     mem_reservation oom_kill_disable oom_score_adj ports pull_policy pull_refresh_after scale";
 /// Docker's default capabilities, and those that databases ask for.
 const KEPT_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID IPC_LOCK KILL MKNOD \
     NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT SYS_NICE";
+/// Any other option may turn a protection off.
+const KEPT_SECURITY_OPTIONS: &str =
+    "no-new-privileges no-new-privileges:true no-new-privileges=true";
 /// When memory is short, the kernel kills a process with this score first.
 const OOM_SCORE_MAX: i64 = 1000;
 
@@ -51,6 +54,8 @@ pub enum Held {
 pub enum HostPath {
     /// A directory, at this path without symbolic links.
     Directory(PathBuf),
+    /// Likewise, and it may hold a socket, a FIFO or a device. Those work through a read-only mount.
+    SocketDirectory(PathBuf),
     /// A regular file, likewise.
     File(PathBuf),
     /// It does not exist.
@@ -140,6 +145,7 @@ fn confine(production: &Project, service: &mut Service) -> Vec<String> {
         is_listed(KEPT_CAPABILITIES, name.to_ascii_uppercase().trim_start_matches("CAP_"))
     };
     lost.extend(keep_items(node, "cap_add", is_harmless));
+    lost.extend(keep_items(node, "security_opt", |it| is_listed(KEPT_SECURITY_OPTIONS, it)));
     lost.extend(keep_items(node, "volumes_from", |entry| !entry.starts_with("container:")));
     for path in ["post_start.*", "pre_start.*", "pre_stop.*"] {
         node.visit(path, &mut |hook| _ = hook.remove("privileged"));

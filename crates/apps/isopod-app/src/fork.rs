@@ -21,7 +21,7 @@ pub struct Fork {
     pub expires: String,
 }
 
-/// The origin of the wish to run a release on a fork first.
+/// The origin of the wish to run a release on a fork first, or the refusal of that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rehearsal {
@@ -29,6 +29,8 @@ pub enum Rehearsal {
     ByFlag,
     /// The compose file, which also serves for a developer's own project and for previews.
     ByFile,
+    /// `--rehearse=false`, which also skips the rehearsal of an upgrade.
+    Declined,
 }
 
 /// Returns the name of an application's fork.

@@ -89,6 +89,11 @@ impl Directories<'_> {
         }
     }
 
+    /// Lets an application start again after a failed upgrade or return: a backup has replaced its data.
+    pub fn mark_complete(self, name: &str) -> Result<()> {
+        self.store(name)?.mark_complete()
+    }
+
     pub(crate) fn store(self, name: &str) -> Result<Store> {
         check_name(name).map_err(Error::Failed)?;
         Ok(Store::new(self.data_root, self.run_directory, name))

@@ -220,6 +220,10 @@ impl Runtime for EngineSite<'_> {
 
     async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult> {
         if application.transaction.as_ref().is_some_and(|open| open.data_return.is_some()) {
+            // If this return is given up, no release may start on what a failed one has left.
+            if self.worker.store.is_incomplete() {
+                application.transaction.iter_mut().for_each(|open| open.fallback = None);
+            }
             return checkpoint::restore(self, application).await;
         }
         if !self.task()?.upgrades.is_empty() {

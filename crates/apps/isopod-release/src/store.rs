@@ -26,6 +26,7 @@ const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
 /// The engine looks for this file at boot.
 const HALTED_FILE: &str = "halted.json";
+const INCOMPLETE_FILE: &str = "incomplete.json";
 
 /// The work of the open transaction, which outlives its client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -298,6 +299,46 @@ impl Store {
         }
     }
 
+    /// Notes that the data is about to be replaced, and the checkpoint that repairs it if that fails.
+    pub(crate) fn mark_incomplete(&self, checkpoint_id: &str) -> Result<()> {
+        let marker = Versioned { version: VERSION, content: checkpoint_id };
+        self.write(&self.directory.join(INCOMPLETE_FILE), &marker)
+    }
+
+    /// Ends [`Self::mark_incomplete`].
+    pub(crate) fn mark_complete(&self) -> Result<()> {
+        let path = self.directory.join(INCOMPLETE_FILE);
+        match std::fs::remove_file(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            removed => removed.map_err(FileError::at("delete", &path))?,
+        }
+        Ok(files::sync_directory(&self.directory)?)
+    }
+
+    /// Reports whether a replacement of the data has begun, and has not succeeded.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        !matches!(self.directory.join(INCOMPLETE_FILE).try_exists(), Ok(false))
+    }
+
+    /// Fails if a service would start on data whose replacement has failed.
+    pub(crate) fn check_complete(&self) -> Result<()> {
+        let path = self.directory.join(INCOMPLETE_FILE);
+        let Some(Versioned { content: id, .. }) = read::<Versioned<String>>(&path)? else {
+            return Ok(());
+        };
+        // Only a caller without the lock sees an open transaction, which may still succeed.
+        if self.load()?.transaction.is_some() {
+            return Ok(());
+        }
+        Err(Error::Failed(format!(
+            "the data of {} is incomplete, since an upgrade or a restore has failed: run `isopod \
+             rollback --data --checkpoint {id}`. If you have repaired it yourself, delete {} on the \
+             server",
+            self.name,
+            path.display()
+        )))
+    }
+
     /// Returns the file with the cause for which the last checkpoint was not taken.
     pub(crate) fn missed_path(&self) -> PathBuf {
         self.directory.join(CHECKPOINT_MISSED_FILE)
@@ -391,6 +432,25 @@ mod tests {
         assert!(store.model(1).is_ok() && store.model(2).is_err());
         let holds = std::fs::read_to_string(store.directory.join(HOLDS_FILE)).expect("the holds");
         assert_eq!(holds, r#"{"version":1,"images":[],"volumes":["copy-a"]}"#);
+    }
+
+    #[test]
+    fn incomplete_data_is_refused_once_its_transaction_has_ended() {
+        let root = tempfile::tempdir().expect("a directory");
+        let store = Store::new(root.path(), root.path(), "shop");
+        store.mark_complete().expect("there is nothing to delete");
+        store.mark_incomplete("abc").expect("a marker");
+
+        let transaction = Some(isopod_app::Transaction::default());
+        store.save(&Application { transaction, ..Application::new("shop") }).expect("a record");
+        store.check_complete().expect("it may still succeed");
+
+        store.save(&Application::new("shop")).expect("a record");
+        let error = store.check_complete().expect_err("it is refused");
+        assert!(error.to_string().contains("`isopod rollback --data --checkpoint abc`"), "{error}");
+
+        store.mark_complete().expect("the marker is deleted");
+        assert!(store.check_complete().is_ok() && !store.is_incomplete());
     }
 
     #[test]

@@ -22,6 +22,7 @@ use isopod_trash::Trash;
 
 use super::Worker;
 use crate::backups::{self, Journal};
+use crate::checkpoints::directories;
 use crate::problem_of;
 
 /// The cluster's futures are large in an unoptimised build.
@@ -242,7 +243,14 @@ impl Operation for Restoring {
         // The first call follows the plan, which must not be mixed with the steps on the other stream.
         self.worker.pass_output_on();
         self.worker.is_committed.store(true, Ordering::Relaxed);
-        self.update(|journal| journal.progress = progress)
+        let has_data = progress.has_data;
+        self.update(|journal| journal.progress = progress)?;
+
+        if has_data {
+            let Worker { header, request, .. } = &*self.worker;
+            directories(&header.machine.data_root).mark_complete(&request.application)?;
+        }
+        Ok(())
     }
 
     fn set_variables(&self, terms: SetVariables) -> Result<()> {

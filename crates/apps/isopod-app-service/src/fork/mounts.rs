@@ -92,7 +92,9 @@ impl Separator<'_> {
     fn replace_path(&mut self, mount: Node, source: &Path) -> Option<Node> {
         let found = (self.examine)(source);
         let path = match &found {
-            HostPath::Directory(path) | HostPath::File(path) => path,
+            HostPath::Directory(path) | HostPath::SocketDirectory(path) | HostPath::File(path) => {
+                path
+            }
             HostPath::Missing => source,
             HostPath::Other => return self.go_without(source.display().to_string()),
         };
@@ -121,7 +123,7 @@ impl Separator<'_> {
                 !SYSTEM_DIRECTORIES.iter().any(|it| is_near(it.as_ref()))
                     && !held.iter().any(|(_, own)| is_near(own))
             }
-            HostPath::Missing | HostPath::Other => false,
+            HostPath::SocketDirectory(_) | HostPath::Missing | HostPath::Other => false,
         };
         if is_closed && is_read_only(&mount) {
             let fields = json!({"type": "bind", "source": path.to_string_lossy(),
@@ -131,7 +133,7 @@ impl Separator<'_> {
 
         match found {
             HostPath::Missing => {}
-            HostPath::Directory(_) => {
+            HostPath::Directory(_) | HostPath::SocketDirectory(_) => {
                 _ = self.go_without(format!("the files in {}", path.display()))
             }
             HostPath::File(_) | HostPath::Other => {

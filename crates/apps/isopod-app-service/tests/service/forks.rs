@@ -18,7 +18,7 @@ const FORK: &str = "shop--fork--a";
 const SERVICES: [&str; 3] = ["a", "b", "c"];
 
 /// Each mount, with the index of the held data that it must show.
-const MOUNTS: [(&str, Option<usize>); 12] = [
+const MOUNTS: [(&str, Option<usize>); 13] = [
     ("own:/own", Some(0)),
     ("named:/named", Some(1)),
     ("./data:/data", Some(2)),
@@ -30,12 +30,16 @@ const MOUNTS: [(&str, Option<usize>); 12] = [
     ("/srv/fonts:/fonts:ro", None),
     ("/run/engine.sock:/engine.sock:ro", None),
     ("/run/postgresql:/sockets:ro", None),
+    ("/srv/agent:/agent:ro", None),
     (".:/project:ro", None),
 ];
-const FIELDS: [&str; 14] = [
+const FIELDS: [&str; 17] = [
     "ports: ['80:80']",
     "container_name: fixed-NAME",
     "privileged: true",
+    "security_opt: ['no-new-privileges:true', 'seccomp=unconfined']",
+    "userns_mode: host",
+    "runtime: other",
     "pid: host",
     "ipc: host",
     "cap_add: [SYS_ADMIN, CHOWN]",
@@ -74,6 +78,7 @@ fn held() -> Vec<Held> {
 fn examine(path: &Path) -> HostPath {
     match path.to_str().unwrap() {
         "/run/engine.sock" => HostPath::Other,
+        "/srv/agent" | "/shop/data" => HostPath::SocketDirectory(path.to_owned()),
         "/link" => HostPath::Directory("/shop/data/inner".into()),
         _ => HostPath::Directory(path.to_owned()),
     }
@@ -122,7 +127,7 @@ fn check_separation(fork: &Project) {
         let text = service.node.to_json().to_string();
         for word in
             "ports container_name privileged host SYS_ADMIN sda container: syslog traefik 10.0.0.9 \
-            publish-all bridge -1000 0.0.0.0 www."
+            publish-all unconfined runtime bridge -1000 0.0.0.0 www."
                 .split(' ')
         {
             assert!(!text.replace("localhost", "").contains(word), "{word}: {text}");
@@ -162,6 +167,9 @@ fn check_data(production: &Project, fork: &Definition) {
             let is_named = fork.gaps.iter().any(|gap| gap.ends_with(source));
             assert!(!is_mounted || index.is_some() || target == "/fonts" || is_named, "{mount}");
         }
+        let has_options = !old.items("security_opt").is_empty();
+        assert_eq!(new.items("security_opt").len(), usize::from(has_options));
+        assert_eq!(fork.gaps.contains(&format!("services.{name}.security_opt")), has_options);
         assert_eq!(seed_at(fork, new, "/anonymous"), (name == "a").then_some(3));
     }
 }

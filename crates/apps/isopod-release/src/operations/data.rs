@@ -76,6 +76,7 @@ impl Worker<'_> {
             return Ok(restored);
         }
 
+        self.store.mark_complete()?;
         // A worker that resumes the transaction must not restore the data again.
         let mut task = task.clone();
         task.goal.options.restore_from = None;

@@ -33,6 +33,11 @@ use crate::forks::{ForkRequest, Start};
 use crate::lifecycle::{Images, Lifecycle, Verb};
 use crate::store::Goal;
 
+/// The last line of a first release's failure. For a fork it would read as if it were about production.
+const NO_RETURN: &str = "\nRelease 1 has failed, and there is none to return to.";
+/// The entries of a directory that are searched for a socket.
+const SEARCHED_ENTRIES_MAX: usize = 100_000;
+
 /// The data and the release of a fork, in production's terms.
 pub(super) struct Blueprint<'a> {
     /// The production's name.
@@ -125,7 +130,13 @@ impl Worker<'_> {
         let items = Vec::from_iter(checkpoint.into_iter().flat_map(OpenCheckpoint::items));
         let held = Vec::from_iter(items.iter().map(|item| describe(item)));
         let production = model.project(blueprint.application, &[]);
-        let definition = fork::define(&production, self.engine.name, &held, &examine);
+        let mut definition = fork::define(&production, self.engine.name, &held, &examine);
+        self.add_lacking_volumes(&mut definition, &production, &held).await?;
+        if let Some(checkpoint) = checkpoint {
+            for gap in &checkpoint.gaps {
+                self.peer.note(format_args!("Checkpoint {}  {gap}", checkpoint.id));
+            }
+        }
         for gap in &definition.gaps {
             self.peer.warn(format!("the fork goes without {gap}"));
         }
@@ -158,7 +169,31 @@ impl Worker<'_> {
         let situation = Situation { application: &application, survey: &survey };
         let mut proposal = self.plan_release(&situation, goal, submission).await?;
         proposal.work.upgrades = blueprint.upgrades.to_vec();
-        self.transact(application, &findings, proposal, requester).await
+        match self.transact(application, &findings, proposal, requester).await {
+            Err(Error::Failed(text)) => Err(Error::Failed(text.replace(NO_RETURN, ""))),
+            result => result,
+        }
+    }
+
+    /// Adds a gap for each volume that has data in production, and starts empty in the fork.
+    async fn add_lacking_volumes(
+        &self,
+        definition: &mut Definition,
+        production: &Project,
+        held: &[Held],
+    ) -> Result<()> {
+        for (key, node) in &production.volumes {
+            let Some(name) = node.get("name").and_then(Node::as_str) else { continue };
+            let is_held = held.contains(&Held::Volume(name.to_owned()));
+            if is_held || !definition.project.volumes.contains_key(key) {
+                continue;
+            }
+            let volume = optional(self.engine.client.volumes().inspect(name).await)?;
+            if volume.is_some_and(|it| data::has_data(Path::new(&it.mountpoint))) {
+                definition.gaps.insert(format!("the data of the volume {name}"));
+            }
+        }
+        Ok(())
     }
 
     async fn fill_volumes(
@@ -310,10 +345,33 @@ fn describe(item: &Item) -> Held {
 fn examine(path: &Path) -> HostPath {
     match resolve(path) {
         Ok(None) => HostPath::Missing,
-        Ok(Some(path)) if path.is_dir() => HostPath::Directory(path),
+        Ok(Some(path)) if path.is_dir() => match is_plain_tree(&path, SEARCHED_ENTRIES_MAX) {
+            Ok(true) => HostPath::Directory(path),
+            Ok(false) | Err(_) => HostPath::SocketDirectory(path),
+        },
         Ok(Some(path)) if path.is_file() => HostPath::File(path),
         Ok(Some(_)) | Err(_) => HostPath::Other,
     }
+}
+
+/// Reports whether a tree has at most `entries_max` entries, all of them files, directories or links.
+fn is_plain_tree(top: &Path, entries_max: usize) -> std::io::Result<bool> {
+    let mut pending = vec![top.to_owned()];
+    let mut count = 0;
+    while let Some(directory) = pending.pop() {
+        for entry in directory.read_dir()? {
+            let entry = entry?;
+            let kind = entry.file_type()?;
+            count += 1;
+            if count > entries_max || !(kind.is_dir() || kind.is_file() || kind.is_symlink()) {
+                return Ok(false);
+            }
+            if kind.is_dir() {
+                pending.push(entry.path());
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Creates a missing directory within a volume, as the engine would for a bind mount. A link on the
@@ -332,4 +390,21 @@ fn to_the_second(time: Timestamp) -> String {
 
 fn removal(name: &str) -> String {
     format!("`isopod down --volumes -p {name}` deletes it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_plain_only_if_a_whole_search_finds_no_socket() {
+        let top = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(top.path().join("run")).expect("a directory");
+        std::fs::write(top.path().join("run/pid"), "1").expect("a file");
+        assert!(matches!(examine(top.path()), HostPath::Directory(_)));
+        assert!(!is_plain_tree(top.path(), 1).expect("it is readable"));
+
+        std::os::unix::net::UnixListener::bind(top.path().join("run/socket")).expect("a socket");
+        assert!(matches!(examine(top.path()), HostPath::SocketDirectory(_)));
+    }
 }

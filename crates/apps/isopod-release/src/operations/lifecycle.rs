@@ -31,6 +31,9 @@ impl Worker<'_> {
         if place_before == Some(Place::Engine) && self.place() != place_before {
             return Err(self.just_moved());
         }
+        if matches!(change.verb, Verb::Start { .. } | Verb::Restart { .. }) {
+            self.store.check_complete()?;
+        }
         if let Verb::Down { volumes, .. } = change.verb {
             if volumes && !was_here {
                 self.check_not_back().await?;

@@ -193,6 +193,7 @@ impl<'a> Worker<'a> {
 
     /// Checks a submission against the server, and returns its goal.
     async fn check(&self, submission: &Submission, accepted: &BTreeSet<String>) -> Result<Goal> {
+        self.store.check_complete()?;
         let mut goal = Goal {
             model: model_of(submission)?,
             options: submission.options.clone(),
@@ -261,6 +262,8 @@ impl<'a> Worker<'a> {
                     rollback.options.restore_from = Some(backup_id);
                 }
             }
+        } else {
+            self.store.check_complete()?;
         }
 
         let Rollback { to, has_data, options, variables, is_dry_run, .. } = rollback;
@@ -299,6 +302,7 @@ impl<'a> Worker<'a> {
     }
 
     async fn scale(&self, requester: Requester, options: Options) -> Result<()> {
+        self.store.check_complete()?;
         let (application, survey, findings) =
             self.assess(&requester.author, &Model::default()).await?;
         let goal = self.scale_goal(&application, options)?;

@@ -85,6 +85,7 @@ impl Worker<'_> {
         }
         // With `--data`, the old mounts are about to be filled, and the old secrets match that data.
         if goal.options.restore_from.is_none() {
+            self.refuse_upgrades(application, &goal).await?;
             self.engine.check_data(&goal).await?;
             self.warn_about_old_secrets(application, &goal, target.number);
         }
@@ -120,6 +121,7 @@ impl Worker<'_> {
         revisions: &[Revision],
         plan: &Plan,
     ) -> Result<Proposal<Model, Task>> {
+        self.store.check_complete()?;
         let mut model = self.store.model(current)?;
         for revision in revisions {
             for name in &revision.changed {
@@ -129,6 +131,7 @@ impl Worker<'_> {
 
         let goal = goal_of(model, plan);
         self.engine.check_host(&goal, &Submission::default()).await?;
+        self.refuse_upgrades(application, &goal).await?;
         self.engine.check_data(&goal).await?;
         let situation = Situation { application, survey: &self.engine.survey().await? };
         let mut proposal = self.propose(&situation, goal, &plan.replicas(), Origin::Up).await?;

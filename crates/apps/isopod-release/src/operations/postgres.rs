@@ -23,6 +23,8 @@ use crate::store::Goal;
 
 /// The images with this in their names convert the data themselves.
 const SELF_UPGRADING: &str = "pgautoupgrade";
+/// Every version of the official image has its volume here, or below.
+const HOME: &str = "/var/lib/postgresql";
 
 /// The conversion of one service's data, before a release starts it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,6 +36,9 @@ pub(crate) struct Upgrade {
     new: Server,
     /// Whether the converted data is complete, so that the old may have been deleted.
     is_converted: bool,
+    /// Whether it has taken the old data's place, so that its work volume may have been deleted.
+    #[serde(default)]
+    is_installed: bool,
 }
 
 /// PostgreSQL as a release runs it.
@@ -72,53 +77,124 @@ impl Worker<'_> {
         goal: &Goal,
         accepted: &BTreeSet<String>,
     ) -> Result<Vec<Upgrade>> {
-        let current = application.current_release().filter(|it| it.is_kept);
-        let Some(current) = current.filter(|_| application.is_guarded()) else {
-            return Ok(Vec::new());
-        };
-        // A damaged model must not prevent the release that replaces it.
-        let Ok(running) = self.store.model(current.number) else { return Ok(Vec::new()) };
+        let (upgrades, losses) = self.find_upgrades(application, goal).await?;
 
-        let (mut upgrades, mut losses) = (Vec::new(), BTreeSet::new());
-        let started = self.engine.replicas(goal);
-        let [before, after] = [&running, &goal.model].map(|it| it.project(self.engine.name, &[]));
-        for name in started.keys().filter(|_| !goal.options.no_recreate) {
-            let both = Side::of(&running, &before, name).zip(Side::of(&goal.model, &after, name));
-            let Some((old, new)) = both else { continue };
-            let Some(upgrade) = self.find_upgrade(old, new, goal).await? else { continue };
-            let text = format!(
-                "{name} goes from PostgreSQL {} to {}, which cannot read its data. isopod can rehearse \
-                 the upgrade, stop the application, convert the data, and keep the old as a checkpoint",
-                upgrade.old.major, upgrade.new.major
-            );
-            losses.insert(Loss::new(LossClass::Upgrade, name, text));
-            upgrades.push(upgrade);
-        }
-
-        let is_left_out = |name: &&String| {
-            !started.contains_key(*name) && goal.model.services.contains_key(*name)
-        };
-        if let Some(name) = current.services.keys().find(is_left_out).filter(|_| !losses.is_empty())
-        {
-            return Err(Error::Failed(format!(
-                "an upgrade of PostgreSQL stops all services, and this `up` would not start {name} \
-                 again: include it"
-            )));
+        if let Some(current) = application.current_release().filter(|_| !upgrades.is_empty()) {
+            let started = self.engine.replicas(goal);
+            let is_left_out = |name: &&String| {
+                !started.contains_key(*name) && goal.model.services.contains_key(*name)
+            };
+            if let Some(name) = current.services.keys().find(is_left_out) {
+                return Err(Error::Failed(format!(
+                    "an upgrade of PostgreSQL stops all services, and this `up` would not start \
+                     {name} again: include it"
+                )));
+            }
         }
         consent(losses, accepted)?;
         Ok(upgrades)
     }
 
+    /// Fails if a rollback or a change of variables would give data another major version.
+    pub(super) async fn refuse_upgrades(
+        &self,
+        application: &Application,
+        goal: &Goal,
+    ) -> Result<()> {
+        let (_, mut losses) = self.find_upgrades(application, goal).await?;
+        let Some(Loss { id, text }) = losses.pop_first() else { return Ok(()) };
+        Err(Error::Failed(format!(
+            "{text}\nThat takes `isopod up --accept {id}`, after `env set --no-release` if a variable \
+             names the version. `isopod rollback --data` undoes an upgrade."
+        )))
+    }
+
+    /// Returns the conversions that a goal needs, and its losses. Fails if a service would start on
+    /// another version's data without one.
+    async fn find_upgrades(
+        &self,
+        application: &Application,
+        goal: &Goal,
+    ) -> Result<(Vec<Upgrade>, BTreeSet<Loss>)> {
+        let (mut upgrades, mut losses) = (Vec::new(), BTreeSet::new());
+        if !application.is_guarded() {
+            return Ok((upgrades, losses));
+        }
+        let current = application.current_release().filter(|it| it.is_kept);
+        // A damaged model must not prevent the release that replaces it.
+        let running = current.and_then(|it| self.store.model(it.number).ok()).unwrap_or_default();
+
+        let started = self.engine.replicas(goal);
+        let [before, after] = [&running, &goal.model].map(|it| it.project(self.engine.name, &[]));
+        for name in started.keys().chain(goal.idle.keys()) {
+            let Some(new) = Side::of(&goal.model, &after, name) else { continue };
+            let old = Side::of(&running, &before, name);
+            let is_automatic =
+                new.service.text("image").is_some_and(|it| it.contains(SELF_UPGRADING));
+            if is_automatic || (old.is_some() && goal.options.no_recreate) {
+                continue;
+            }
+
+            if let Some(old) = old
+                && let Some(upgrade) = self.find_upgrade(old, new, goal, &mut losses).await?
+            {
+                upgrades.push(upgrade);
+            } else if let Some(major) = self.check_stored_version(new).await?
+                && old.is_none()
+            {
+                self.peer.warn(format!(
+                    "{name} also has data of PostgreSQL {major}, which it does not use"
+                ));
+            }
+        }
+        Ok((upgrades, losses))
+    }
+
+    /// Fails if a service has another version's data, and none of its own version. It would not start,
+    /// or would start empty. If it has both, returns the other version.
+    async fn check_stored_version(&self, side: Side<'_>) -> Result<Option<u32>> {
+        let all = mounts(side.project, side.service);
+        if all.is_empty() {
+            return Ok(None);
+        }
+        let Some(Server { major, directory, .. }) = self.server_of(side).await? else {
+            return Ok(None);
+        };
+
+        let (mut own, mut stored) = (None, BTreeSet::new());
+        for (target, mount) in all {
+            let within = directory.strip_prefix(&target).ok();
+            if within.is_none() && !target.starts_with(HOME) {
+                continue;
+            }
+            let Some(top) = self.host_path(&mount).await? else { continue };
+            stored.extend(majors_at_usual_places(&top));
+            // The innermost mount comes last.
+            if let Some(within) = within {
+                own = stored_major(&top.join(within));
+            }
+        }
+
+        let other = own.into_iter().chain(stored).find(|it| *it != major);
+        let Some(other_major) = other.filter(|_| own != Some(major)) else { return Ok(other) };
+        let name = &side.service.name;
+        Err(Error::Failed(format!(
+            "{name} has data of PostgreSQL {other_major}, which {major} cannot read: deploy it with \
+             {other_major} first. From there `isopod up --accept upgrade:{name}` upgrades it, and \
+             `isopod rollback --data` undoes an upgrade"
+        )))
+    }
+
+    /// Returns the conversion that one service needs, and adds the loss of its change of version.
     async fn find_upgrade(
         &self,
         before: Side<'_>,
         after: Side<'_>,
         goal: &Goal,
+        losses: &mut BTreeSet<Loss>,
     ) -> Result<Option<Upgrade>> {
         let name = &after.service.name;
-        let is_automatic =
-            after.service.text("image").is_some_and(|it| it.contains(SELF_UPGRADING));
-        if before.image == after.image || is_automatic {
+        if before.image == after.image {
             return Ok(None);
         }
         let Some(mut old) = self.server_of(before).await? else { return Ok(None) };
@@ -164,8 +240,16 @@ impl Worker<'_> {
             )));
         };
         new.directory = relative(&new.directory, &target);
-        // Somebody has converted it by hand.
+        // Somebody may have converted it by hand, or an earlier try has left an empty database.
         if major_at(&new.directory) == Some(new.major) {
+            let text = format!(
+                "{name} leaves its data of PostgreSQL {} behind, since {} has data of its own in {}, \
+                 which may be empty or out of date",
+                old.major,
+                new.major,
+                target.join(&new.directory).display()
+            );
+            losses.insert(Loss::new(LossClass::Abandon, name, text));
             return Ok(None);
         }
         if new.major < old.major {
@@ -175,7 +259,15 @@ impl Worker<'_> {
                 old.major, new.major
             )));
         }
-        Ok(Some(Upgrade { service: name.to_owned(), target, old, new, is_converted: false }))
+
+        let text = format!(
+            "{name} goes from PostgreSQL {} to {}, which cannot read its data. isopod can rehearse \
+             the upgrade, stop the application, convert the data, and keep the old as a checkpoint",
+            old.major, new.major
+        );
+        losses.insert(Loss::new(LossClass::Upgrade, name, text));
+        let service = name.to_owned();
+        Ok(Some(Upgrade { service, target, old, new, is_converted: false, is_installed: false }))
     }
 
     async fn is_in_anonymous_volume(&self, service: &str, path: &Path) -> Result<bool> {
@@ -254,6 +346,13 @@ fn stored_major(directory: &Path) -> Option<u32> {
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
+/// Returns the versions that have data where the official images and their users put it in a mount.
+fn majors_at_usual_places(top: &Path) -> BTreeSet<u32> {
+    let fixed = ["", "data", "pgdata", "data/pgdata"].map(str::to_owned);
+    let numbered = (10..100).map(|major: u32| format!("{major}/docker"));
+    fixed.into_iter().chain(numbered).filter_map(|place| stored_major(&top.join(place))).collect()
+}
+
 /// Returns the major version in a name such as `postgres:16.4-alpine`.
 fn major_in_tag(image: &str) -> Option<u32> {
     let name = image.split('@').next()?.rsplit('/').next()?;
@@ -265,6 +364,19 @@ fn major_in_tag(image: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_is_found_at_the_usual_places_only() {
+        let top = tempfile::tempdir().expect("a directory");
+        for (place, text) in
+            [("", "15\n"), ("data", "16\n"), ("18/docker", "18\n"), ("old", "14\n")]
+        {
+            let directory = top.path().join(place);
+            std::fs::create_dir_all(&directory).expect("a directory");
+            std::fs::write(directory.join("PG_VERSION"), text).expect("a file");
+        }
+        assert_eq!(majors_at_usual_places(top.path()), BTreeSet::from([15, 16, 18]));
+    }
 
     #[test]
     fn only_postgresqls_own_tags_name_its_version() {

@@ -16,6 +16,9 @@ use crate::client::Peer;
 use crate::error::{Error, Result};
 use crate::store::Task;
 
+const SKIP_ADVICE: &str = "\nIf only the rehearsal is in the way, as for a service that needs the \
+    network to start, `--rehearse=false` upgrades without one.";
+
 impl Worker<'_> {
     /// Rehearses a release if it asks for that, or converts a database. Fails unless that succeeds.
     /// Returns whether there was a rehearsal.
@@ -28,6 +31,7 @@ impl Worker<'_> {
         let Task { goal, upgrades, .. } = &proposal.work;
         let name = self.engine.name;
         match goal.options.rehearsal {
+            Some(Rehearsal::Declined) => return Ok(false),
             _ if !upgrades.is_empty() => {}
             None => return Ok(false),
             Some(_) if is_covered(application) => {}
@@ -44,6 +48,8 @@ impl Worker<'_> {
             }
         }
 
+        // Nobody has asked for the rehearsal of an upgrade.
+        let advice = if upgrades.is_empty() { "" } else { SKIP_ADVICE };
         match Box::pin(self.run_rehearsal(application, proposal, requester)).await {
             Ok(()) => {
                 self.peer.note("Rehearsal  Passed");
@@ -52,7 +58,7 @@ impl Worker<'_> {
             Err(error) if self.engine.was_lost(&error).await => Err(Error::Interrupted),
             Err(error @ (Error::Interrupted | Error::Abandoned)) => Err(error),
             Err(error) => Err(Error::Failed(format!(
-                "the rehearsal has failed, and {name} is untouched: {}",
+                "the rehearsal has failed, and {name} is untouched: {}{advice}",
                 isopod_base::chain(&error)
             ))),
         }

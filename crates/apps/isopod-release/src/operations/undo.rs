@@ -89,6 +89,10 @@ impl Worker<'_> {
     pub(crate) async fn restore_checkpoint(&self, id: &str) -> Result<()> {
         let checkpoint = self.checkpoints().open(self.engine.name, id)?;
         self.stop_writers().await?;
+        // A restore must work on a full disk too.
+        if let Err(error) = self.store.mark_incomplete(id) {
+            tracing::warn!("a failed restore will not prevent a start: {}", error.summary());
+        }
 
         // An anonymous volume needs a container, and that needs the other volumes.
         let (anonymous, named): (Vec<_>, Vec<_>) =
@@ -108,7 +112,7 @@ impl Worker<'_> {
         for item in anonymous {
             self.restore_item(&checkpoint, item).await?;
         }
-        Ok(())
+        self.store.mark_complete()
     }
 
     /// Adds the places that a return to a checkpoint would write to. Returns the space that it needs.

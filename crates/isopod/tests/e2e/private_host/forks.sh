@@ -53,6 +53,7 @@ early=$(remote fork --label early)
 early_time=$(date -u +%FT%TZ)
 is shop--fork--early echo "$early"
 fails 'exists already' remote fork --label early
+fails underscore remote fork --label early_rows
 
 # Each order gets its upload before its row.
 isopod exec -d shop-web sh -c 'i=0; until [ -e /rows/stop ]; do
@@ -80,6 +81,7 @@ night=$(remote fork --at "$early_time" 2>fork.log)
 is 0 sql "$night" 'SELECT count(*) FROM orders'
 is kept inside "$night" 'cat /anonymous/a; ls /outside'
 grep -q 'goes without the files in /var/lib/outside' fork.log
+grep -q 'Lacks /var/lib/outside' fork.log
 isopod compose -p "$night" cp web:/anonymous/a copied && is kept cat copied
 isopod compose -p "$night" logs
 [[ $(isopod apps) == *"$night"*'24 hours left'* ]]
@@ -119,6 +121,7 @@ before=$(state)
 echo second >pages/index.html
 said=$(SQL='DELETE FROM orders; DROP TABLE missing' up --rehearse 2>&1) && false
 [[ $said == *'Rehearsal migrate  Exited with 1 after'*'shop is untouched'*'with <stored PASSWORD>'* ]]
+[[ $said != *'none to return to'* ]]
 SQL='CREATE UNIQUE INDEX one ON orders (number % 2)' REHEARSE=true fails 'UNIQUE constraint failed' up
 is "$before" state
 is 0 leftovers rehearsal
@@ -146,6 +149,17 @@ restart_engine
 is exited isopod inspect -f '{{.State.Status}}' shop-web
 remote rollback --data --yes --checkpoint "$(isopod checkpoints -o json | jq -r '.[0].id')"
 test ! -e /var/lib/isopod/apps/shop/halted.json
+
+# No checkpoint has a volume that the application only reads.
+mkdir ../reader && cd ../reader || exit
+isopod run --rm --volume lent:/lent demo touch /lent/a
+cat >compose.yaml <<'YAML'
+services: {web: {image: demo, command: sleep 9999, stop_signal: SIGKILL, volumes: ["own:/own", "lent:/lent:ro"]}}
+volumes: {own: {}, lent: {name: lent}}
+YAML
+up
+[[ $(remote fork 2>&1) == *'goes without the data of the volume lent'* ]]
+cd ../shop || exit
 
 # Forks give way on a short disk, and `status` says what the checkpoints no longer cover.
 head -c 63M /dev/zero >$store/ballast 2>/dev/null || :

@@ -39,13 +39,13 @@ mkdir shop && cd shop || exit
 # up MAJOR TARGET FLAGS...
 up() {
     cat >compose.yaml <<YAML
-x-box: &box {image: "postgres:$1", init: true, stop_signal: SIGINT, restart: always}
+x-box: &box {image: "postgres:\${TAG:-$1}", init: true, stop_signal: SIGINT, restart: always}
 services:
   db:
     <<: *box
-    environment: {PGUSER: owner, PGDATABASE: postgres}
+    environment: {PGUSER: owner, PGDATABASE: postgres${MORE:-}}
     healthcheck: {test: pg_isready, interval: 500ms, start_period: 5m}
-    volumes: ["data:$2"]
+    volumes: ["data:\${TARGET:-$2}"]
   web: {<<: *box, image: "postgres:16", command: sleep 9999, depends_on: {db: {condition: service_healthy}}}
 volumes: {data: {}}
 YAML
@@ -68,6 +68,15 @@ fails '--accept upgrade:db' up 18 /var/lib/postgresql
 fails 'would not start web' up 18 /var/lib/postgresql --accept upgrade:db db
 sql 'CREATE VIEW old AS SELECT daticulocale FROM pg_database'
 fails 'shop is untouched: db: PostgreSQL 18 cannot load the data' up 18 /var/lib/postgresql --accept upgrade:db
+sql 'CREATE DATABASE closed ALLOW_CONNECTIONS false'
+said=$(up 18 /var/lib/postgresql --accept upgrade:db 2>&1) && false
+[[ $said == *'would be lost: closed'*'--rehearse=false'* ]]
+sql 'DROP DATABASE closed'
+set_tag() { printf 'TAG=18\nTARGET=/var/lib/postgresql\n' | isopod env set -p shop; }
+fails 'isopod up --accept upgrade:db' set_tag
+isopod exec shop-db-1 sh -c 'mkdir -p $PGDATA/18/docker && echo 18 >$PGDATA/18/docker/PG_VERSION'
+fails '--accept abandon:db' up 18 /var/lib/postgresql --accept upgrade:db
+isopod exec shop-db-1 sh -c 'rm -r $PGDATA/18'
 is "$before" started
 sql 'DROP VIEW old'
 
@@ -93,8 +102,26 @@ is 't|t' sql "SELECT has_table_privilege('clerk', '\"Orders\"', 'SELECT'), rolpa
 [[ $(isopod volume ls && isopod ps -a) != *upgrade* ]]
 
 fails 'undo the upgrade with' up 16 /var/lib/postgresql/data
+fails 'undo the upgrade with' remote rollback
 sql 'DELETE FROM "Orders"'
 remote rollback --data --yes --checkpoint "$(grep -oP '(?<=--checkpoint )\w+' up.log)"
+is '16|1001|7MB' state
+
+# Nothing starts after a failure that has deleted the old files. Here the new directory's name is too long.
+said=$(MORE=", PGDATA: /var/lib/postgresql/$(printf %0300d 0)" \
+    up 18 /var/lib/postgresql --accept upgrade:db --rehearse=false 2>&1) && false
+[[ $said == *'cannot install the data'* && $said != *Rehearsal* ]]
+fails 'is incomplete' up 16 /var/lib/postgresql/data
+fails 'is incomplete' remote compose start
+fails 'is incomplete' remote rollback
+remote down --accept stop
+remote rollback --data --yes --checkpoint "$(grep -m1 -oP '(?<=--checkpoint )\w+' <<<"$said")"
+await is '16|1001|7MB' state
+
+# Without a release to compare with, the data itself is examined.
+remote down --accept stop
+fails 'deploy it with 16 first' up 18 /var/lib/postgresql --accept upgrade:db
+up 16 /var/lib/postgresql/data
 is '16|1001|7MB' state
 
 # Here the old image's own volume hides the named one, so the new version would find no data.

@@ -14,7 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use isopod_app::{Application, CheckpointReason, Phase};
+use isopod_app::{Application, Checkpoint, CheckpointReason, Phase};
 use isopod_app_service::checkpoint::{Capture, Order};
 use isopod_app_service::{CANCELED, StepResult, Store};
 use isopod_base::files::FileError;
@@ -25,6 +25,7 @@ use isopod_docker_types::{ContainerCreateRequest, HostConfig, Mount, VolumeCreat
 use isopod_transaction::machine::{self, Remains};
 
 use super::{Server, Upgrade, Worker, mounts};
+use crate::engine::resolve;
 use crate::error::{Error, Result};
 use crate::lock::POLL_INTERVAL;
 use crate::site::EngineSite;
@@ -71,26 +72,29 @@ pub(crate) async fn run(
         site.set_work(task.clone())?;
     }
 
-    let installed = async {
-        count_attempt(site, application).await?;
-        for upgrade in &task.upgrades {
-            worker.run_step("install", &upgrade.new, upgrade, &task, &|| false).await?;
+    let checkpoint_id = application.releases.last().and_then(|it| it.checkpoint.clone());
+    if task.upgrades.iter().any(|upgrade| !upgrade.is_installed) {
+        let installed = match count_attempt(site, application).await {
+            Ok(()) => worker.install_all(&task, checkpoint_id.as_deref()).await,
+            Err(error) => Err(error),
+        };
+        if let Err(mut cause) = site.judge_step(installed).await? {
+            worker.discard_work(&task).await?;
+            if let Some(id) = &checkpoint_id {
+                let command = format!("isopod rollback --data --checkpoint {id}");
+                cause = format!("{cause}\nThe services stay stopped: `{command}` undoes this.");
+            }
+            return fail(site, application, &cause).await;
         }
-        Ok(())
-    }
-    .await;
-    if let Err(cause) = site.judge_step(installed).await? {
-        worker.discard_work(&task).await?;
-        let advice = "\nThe services stay stopped: `isopod rollback --data` undoes this.";
-        let text = if application.fork.is_some() { cause } else { cause + advice };
-        return fail(site, application, &text).await;
+        task.upgrades.iter_mut().for_each(|upgrade| upgrade.is_installed = true);
+        site.set_work(task.clone())?;
     }
 
-    // Once a service runs on the data, a second installation would undo its writes.
-    site.set_work(Task { upgrades: Vec::new(), ..task.clone() })?;
-    application.transaction.iter_mut().for_each(|open| open.attempts = 0);
+    // The task forgets the work volumes only once they are gone.
     worker.discard_work(&task).await?;
-    if let Some(id) = application.releases.last().and_then(|it| it.checkpoint.as_ref()) {
+    site.set_work(Task { upgrades: Vec::new(), ..task })?;
+    application.transaction.iter_mut().for_each(|open| open.attempts = 0);
+    if let Some(id) = checkpoint_id {
         let command = format!("isopod rollback --data --checkpoint {id}");
         worker.peer.note(format_args!("For a week, `{command}` undoes this"));
     }
@@ -127,7 +131,12 @@ impl Worker<'_> {
             let reason = CheckpointReason::SetAside;
             let order = Order { reason, author: &release.author, covering: None };
             let id = match self.take_checkpoint(application, &order).await? {
-                Capture::Taken(checkpoint) => checkpoint.id,
+                Capture::Taken(checkpoint) => {
+                    for upgrade in &task.upgrades {
+                        self.check_kept(&checkpoint, &self.data_mount(upgrade, task)?).await?;
+                    }
+                    checkpoint.id
+                }
                 Capture::Missed(cause) => {
                     return Err(Error::Failed(format!("cannot keep the old data: {cause}")));
                 }
@@ -145,6 +154,29 @@ impl Worker<'_> {
             self.convert(upgrade, task, &is_canceled).await?;
         }
         Ok(())
+    }
+
+    /// Fails unless a checkpoint holds the data of a mount.
+    async fn check_kept(&self, checkpoint: &Checkpoint, mount: &Mount) -> Result<()> {
+        let top = self.host_path(mount).await?.map(|path| resolve(&path)).transpose()?.flatten();
+        if holds(&checkpoint.data, &mount.source, top.as_deref()) {
+            return Ok(());
+        }
+        Err(Error::Failed(format!(
+            "no checkpoint can keep the old data in {}: move it to a plain named volume first",
+            mount.source
+        )))
+    }
+
+    /// Replaces the old data. A fork has no checkpoint of it.
+    async fn install_all(&self, task: &Task, checkpoint_id: Option<&str>) -> Result<()> {
+        if let Some(id) = checkpoint_id {
+            self.store.mark_incomplete(id)?;
+        }
+        for upgrade in &task.upgrades {
+            self.run_step("install", &upgrade.new, upgrade, task, &|| false).await?;
+        }
+        self.store.mark_complete()
     }
 
     async fn convert(
@@ -270,6 +302,11 @@ impl Worker<'_> {
     }
 }
 
+/// Reports whether a checkpoint's volumes and paths include a mount's source, whose files are at `top`.
+fn holds(data: &[String], source: &str, top: Option<&Path>) -> bool {
+    data.iter().any(|name| name == source || top.is_some_and(|top| top.starts_with(name)))
+}
+
 /// Reads lines of `COUNT TABLE`. A container has written them, so they must be a regular file.
 fn read_counts(path: &Path) -> Result<BTreeMap<String, u64>> {
     let malformed = || Error::Failed("the counts of the rows are malformed".to_owned());
@@ -299,6 +336,19 @@ fn compare(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> Ste
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_checkpoint_holds_its_volumes_and_whatever_is_within_its_paths() {
+        let data = ["shop_data", "/shop/files"].map(str::to_owned);
+        for (source, top, expected) in [
+            ("shop_data", "/volumes/shop_data", true),
+            ("shop_bound", "/shop/files/db", true),
+            ("shop_sized", "/volumes/shop_sized", false),
+            ("/shop/files-2", "/shop/files-2", false),
+        ] {
+            assert_eq!(holds(&data, source, Some(Path::new(top))), expected, "{source}");
+        }
+    }
 
     #[test]
     fn a_lost_row_and_a_lost_or_new_table_are_found() {

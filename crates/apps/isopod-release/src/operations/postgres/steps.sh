@@ -44,6 +44,16 @@ dump() {
     export PGUSER
 
     start "$OLD" ''
+    # Both pg_dumpall and the count would pass over such a database.
+    closed=$(sql --command "SELECT string_agg(quote_ident(datname), ', ') FROM pg_database
+        WHERE NOT datallowconn AND datname <> 'template0'")
+    if [ -n "$closed" ]; then
+        stop "$OLD"
+        echo "A database that allows no connections would be lost: $closed" >&2
+        echo 'Drop it, or run: ALTER DATABASE name ALLOW_CONNECTIONS true' >&2
+        exit 1
+    fi
+
     # A dump creates every database with its locale, except those that initdb makes.
     sql >initdb.options <<'SQL'
 SELECT unnest(array_remove(ARRAY[
