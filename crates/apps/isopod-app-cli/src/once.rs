@@ -211,6 +211,14 @@ async fn released_images(
         warn(format!(
             "using the image of release {number}, which runs, and starting no dependency; --build uses the files"
         ));
+    } else if let Some(released) = current.services.get(name)
+        && service.text("image").is_some_and(|image| image != released.image)
+        && service.at("build").is_none()
+    {
+        warn(format!(
+            "using {}, the image of release {number}; --build uses the file's",
+            released.image
+        ));
     } else if is_pinned && flags.given("pull") {
         warn(format!("using the image of release {number}; --pull needs --build"));
     }

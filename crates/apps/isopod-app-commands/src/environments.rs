@@ -76,11 +76,21 @@ pub fn select(words: &mut Vec<String>) -> Result<Option<Environment>> {
 
     let mut environment = find(name)?;
     operands::check(&line, &environment, &project_directory())?;
-    if let Some(host) = variable("ISOPOD_HOST").filter(|_| !line.has(&["--host", "-H"])) {
+    let host = variable("ISOPOD_HOST").filter(|host| !is_local(host));
+    if let Some(host) = host.filter(|_| !line.has(&["--host", "-H"])) {
+        // It may be left over from work on another environment.
+        ensure!(
+            !host.starts_with("https://"),
+            "$ISOPOD_HOST is a domain, which {FILE_NAME} cannot confirm as {name}'s: pass it as --host"
+        );
         environment.check_host(&host).context("$ISOPOD_HOST is set")?;
         environment.servers = vec![host];
     }
     Ok(Some(environment))
+}
+
+fn is_local(host: &str) -> bool {
+    host.starts_with("unix://") || host.starts_with('/')
 }
 
 /// Fails if the project has environments. Its name alone would stand for production.
@@ -217,7 +227,6 @@ impl<'a> Line<'a> {
 
     /// Reports whether the flags or the variables may lead to another machine.
     fn names_engine(&self, variable: impl Fn(&str) -> Option<String>) -> bool {
-        let is_local = |host: &str| host.starts_with("unix://") || host.starts_with('/');
         let is_remote = |name| variable(name).is_some_and(|host| !is_local(&host));
         self.has(&["--host", "-H", "--context", "--kubeconfig"])
             || ["ISOPOD_HOST", "DOCKER_HOST"].into_iter().any(is_remote)

@@ -42,8 +42,8 @@ pub(super) async fn complete(
     ensure!(
         first_up::is_first(&record.releases)
             || running_or_last(source, &record)?.is_some_and(|it| it.is_generated),
-        "there is no compose file or Dockerfile at the top of the project, and {} was deployed with one: \
-         bring it back, or name the file with `-f PATH`, after `isopod up`, or after `isopod deploy init` \
+        "there is no compose file or Dockerfile at the top of the project, and the last release of {} was not \
+         generated: bring the file back, or name the file with `-f PATH`, after `isopod up`, or after `isopod deploy init` \
          for Git's pushes",
         source.name
     );

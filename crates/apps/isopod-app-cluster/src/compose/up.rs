@@ -280,6 +280,11 @@ async fn connect_and_load(request: &UpRequest) -> Result<(Connection, Loaded)> {
     let peer = variables::Peer::find(&request.address, &connection)?;
     let store = variables::Store::new(&connection.client, &name, &query.namespace);
     let stored = store.synchronize(peer.as_ref()).await?.effective();
+    // Before the first deployment, only the engine has them.
+    if stored.is_empty() && peer.is_none() {
+        let reached = Engine::of(&request.address)?.try_reach();
+        reached.context("cannot read the stored variables; `isopod ps` starts the engine")?;
+    }
     if let Some(checked) = &request.checked_variables {
         ensure_same_variables(&name, checked, &stored)?;
     }
@@ -366,9 +371,7 @@ async fn read_variables(request: &UpRequest, project: &str) -> Result<StoredVari
     // Before the first deployment, only the engine has them.
     let engine = Engine::of(&request.address)?;
     let is_there = match stored.is_empty() {
-        true => engine
-            .try_reach()
-            .context("cannot read the stored variables; `isopod ps` starts the engine")?,
+        true => engine.try_reach()?,
         false => engine.is_there(),
     };
     if is_there {

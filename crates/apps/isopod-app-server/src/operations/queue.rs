@@ -56,7 +56,9 @@ impl Queue {
             match stored.map(|stored| (stored.header(), stored)) {
                 Some((Ok(Some(header)), stored)) => all.push((stored, header)),
                 // The operation may be running, and must not be deleted for a failed read.
-                Some((Err(error), _)) if is_outage(&error) => return Err(error),
+                Some((Err(error), _)) if is_outage(&error) => {
+                    return Err(io::Error::other(format!("{}: {error}", entry.path().display())));
+                }
                 // A stage, or another version's operation. Deleting it lets later ones begin.
                 _ => std::fs::remove_dir_all(entry.path())?,
             }

@@ -73,6 +73,7 @@ for other in blog/ '-v blog/posts' '--project-directory blog' '-f blog/compose.y
 done
 fails 'no server of staging' client up -E staging --host ssh://ci@far
 ISOPOD_HOST=ssh://far fails 'no server of staging' client up -E staging
+ISOPOD_HOST=https://localhost fails 'pass it as --host' client up -E staging
 fails 'deploy staging first' client promote --from staging --to production
 
 says 'Environment staging: shop-staging on ssh://near' client up -E staging

@@ -33,8 +33,8 @@ isopod init --write --domain shop.test </dev/null
 git add -A && git commit -qm own
 git push server:shop main
 git rm -q --ignore-unmatch compose.yaml Dockerfile .dockerignore && git commit -qm lost
-fails 'shop was deployed with one' git push server:shop main
-fails 'shop was deployed with one' sh -c 'git archive HEAD | isopod up -p shop -'
+fails 'release of shop was not generated' git push server:shop main
+fails 'release of shop was not generated' sh -c 'git archive HEAD | isopod up -p shop -'
 
 # A local `up` sees an edit of the source.
 mkdir ../draft && cd ../draft || exit
