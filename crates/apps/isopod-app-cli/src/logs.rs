@@ -254,7 +254,7 @@ async fn print_stored(
     options: &LogOptions,
     flags: &Parsed,
 ) -> Result<()> {
-    let stored = session.client.apps().stored_logs(project, &options.since).await?;
+    let stored = session.client.apps().stored_logs(project, &options.since, &options.until).await?;
     let stored = stored.context("this engine keeps no logs of removed containers")?;
     let selection = Selection {
         services: services.to_vec(),

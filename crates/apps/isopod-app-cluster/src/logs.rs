@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -19,7 +19,7 @@ use isopod_diagnosis::{EXCERPT_SOURCE_LINES, Excerpt};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::{Selection, header};
+use isopod_log_archive::{CUT_NOTICE, Selection, header};
 
 use super::Deployed;
 use super::compose::warn;
@@ -33,6 +33,12 @@ const NEW_POD_POLL: Duration = Duration::from_secs(1);
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The end of a running pod's log that a search reads.
 const POD_LINES_MAX: usize = 100_000;
+/// The limit for those lines. The server cuts their end.
+const POD_BYTES_MAX: usize = 16 << 20;
+/// The limit for one answer. A node sends up to 8 MiB for each service.
+const ANSWER_BYTES_MAX: usize = 128 << 20;
+/// The time for an answer's body, which may come through a slow tunnel.
+const BODY_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The part of a log to print.
 #[derive(Clone, Copy, Default)]
@@ -117,14 +123,15 @@ pub async fn print(deployed: &Deployed, request: &LogRequest<'_>) -> Result<()> 
 }
 
 /// Returns the lines of a project's present and removed pods as text for [`isopod_log_archive::parse`],
-/// and a sentence for each node or pod that did not answer. The text names the `services` as the
-/// project does.
+/// and a sentence for each part that is missing. The text names the `services` as the project does,
+/// and may have lines after `until`.
 pub async fn read(
     deployed: &Deployed,
     services: &BTreeSet<String>,
     since: Option<Timestamp>,
+    until: Option<Timestamp>,
 ) -> Result<(Vec<u8>, Vec<String>)> {
-    let (stored, mut gaps) = read_stored(deployed, since).await?;
+    let (stored, mut gaps) = read_stored(deployed, since, until).await?;
     let names = BTreeMap::from_iter(services.iter().map(|name| (object_name(name), name)));
     let mut text = Vec::new();
     let mut add = |service: &str, pod: &str, time: Timestamp, is_stderr: bool, line: &[u8]| {
@@ -134,17 +141,28 @@ pub async fn read(
     };
     for line in isopod_log_archive::parse(&stored)? {
         let service = names.get(line.service).map_or(line.service, |name| name.as_str());
-        add(service, line.container, line.time, line.is_stderr, line.text);
+        if line.text == CUT_NOTICE.as_bytes() {
+            let time = line.time.rfc3339_nanos();
+            gaps.push(format!("the removed pods of {service} have unread lines until {time}: choose an earlier end"));
+        } else {
+            add(service, line.container, line.time, line.is_stderr, line.text);
+        }
     }
 
     let mut pods = deployed.containers().await?;
     pods.retain(|pod| pod.state != "pending" && !pod.is_one_off());
     let answers = join_all(pods.iter().map(|pod| read_pod(deployed, &pod.id, since))).await;
     for (pod, answer) in pods.iter().zip(answers) {
-        let log = answer.unwrap_or_else(|error| {
+        let mut log = answer.unwrap_or_else(|error| {
             gaps.push(format!("the log of {} is missing: {error:#}", pod.id));
             Vec::new()
         });
+        if trim_if_cut(&mut log, POD_BYTES_MAX) {
+            gaps.push(format!(
+                "the latest lines of {} were not read: choose a later start",
+                pod.id
+            ));
+        }
         let lines = Vec::from_iter(log.split(|byte| *byte == b'\n').map(split_time));
         if lines.len() > POD_LINES_MAX {
             gaps.push(format!("only the last {POD_LINES_MAX} lines of {} were read", pod.id));
@@ -156,10 +174,21 @@ pub async fn read(
     Ok((text, gaps))
 }
 
+/// Reports whether a log has reached its limit. It then loses its torn line, which a mask might miss.
+fn trim_if_cut(log: &mut Vec<u8>, limit_bytes: usize) -> bool {
+    let is_cut = log.len() >= limit_bytes;
+    if is_cut {
+        let end = log.iter().rposition(|byte| *byte == b'\n').map_or(0, |index| index + 1);
+        log.truncate(end);
+    }
+    is_cut
+}
+
 async fn read_pod(deployed: &Deployed, pod: &str, since: Option<Timestamp>) -> Result<Vec<u8>> {
     let parameters = query(&[
         ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
         ("tailLines", &POD_LINES_MAX.to_string()),
+        ("limitBytes", &POD_BYTES_MAX.to_string()),
         ("timestamps", "true"),
     ]);
     let path = Resource::PODS.path(&Key::new(&deployed.query.namespace, pod));
@@ -170,11 +199,15 @@ async fn read_pod(deployed: &Deployed, pod: &str, since: Option<Timestamp>) -> R
 async fn read_stored(
     deployed: &Deployed,
     since: Option<Timestamp>,
+    until: Option<Timestamp>,
 ) -> Result<(Vec<u8>, Vec<String>)> {
-    let since = query(&[("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default())]);
+    let period = query(&[
+        ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
+        ("untilTime", &until.map(Timestamp::rfc3339_nanos).unwrap_or_default()),
+    ]);
     let route = format!("logArchive/{}/{}", deployed.query.namespace, label_value(&deployed.name));
     let read = async |node: &str| {
-        get(deployed, &format!("/api/v1/nodes/{node}/proxy/{route}{since}")).await
+        get(deployed, &format!("/api/v1/nodes/{node}/proxy/{route}{period}")).await
     };
 
     let nodes = deployed.connection.client.list(&Resource::NODES, &Query::default()).await?;
@@ -194,12 +227,23 @@ async fn get(deployed: &Deployed, path: &str) -> Result<Vec<u8>> {
     let response =
         deployed.connection.client.request(Method::GET, path, HeaderMap::new(), Bytes::new());
     let response = tokio::time::timeout(NODE_TIMEOUT, response).await??;
-    Ok(response.into_body().bytes().await?)
+
+    let mut body = response.into_body();
+    let deadline = tokio::time::Instant::now() + BODY_TIMEOUT;
+    let mut bytes = Vec::new();
+    while let Some(chunk) = tokio::time::timeout_at(deadline, body.chunk()).await?? {
+        bytes.extend_from_slice(&chunk);
+        ensure!(
+            bytes.len() <= ANSWER_BYTES_MAX,
+            "the answer is too large: choose a shorter period"
+        );
+    }
+    Ok(bytes)
 }
 
 /// Prints the lines of the project's removed pods, which their nodes keep.
 async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
-    let (stored, gaps) = read_stored(deployed, range.since).await?;
+    let (stored, gaps) = read_stored(deployed, range.since, None).await?;
     gaps.into_iter().for_each(warn);
 
     let selection = Selection {
@@ -300,4 +344,17 @@ fn split_time(line: &[u8]) -> (Option<Timestamp>, &[u8]) {
         Some((Some(time), &line[blank + 1..]))
     };
     split().unwrap_or((None, line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_at_its_limit_loses_its_torn_line() {
+        let mut log = b"whole\ntor".to_vec();
+        assert!(!trim_if_cut(&mut log, 10));
+        assert!(trim_if_cut(&mut log, 9));
+        assert_eq!(log, b"whole\n");
+    }
 }

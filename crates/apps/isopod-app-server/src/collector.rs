@@ -108,14 +108,14 @@ impl Collector {
 }
 
 impl Sampler {
-    /// Adds a sample to the batch. Returns the applications that had failed requests.
+    /// Adds a sample to the batch. Returns the applications that had failed requests, or are marked for them.
     async fn take(&mut self, engine: &Client, collector: &Collector) -> Result<Vec<Application>> {
         let span = self.last.replace(Instant::now()).map(|last| last.elapsed()).unwrap_or_default();
         // The middle of the span lies in the minute that it describes, even if this runs late.
         let half = span.min(MINUTE).as_nanos().cast_signed() / 2;
         let time_s = Timestamp::from_nanos(Timestamp::now().nanos() - half).seconds();
 
-        let mut applications = own_applications(engine).await?;
+        let applications = own_applications(engine).await?;
         let (events, restarts) = lock(&collector.exits).take();
         if applications.is_empty() {
             return Ok(Vec::new());
@@ -141,8 +141,12 @@ impl Sampler {
         self.add_traffic(&traffic, time_s, batch);
 
         let failing = traffic.routes.iter().filter(|route| route.errors > 0);
-        let failing = failing.filter_map(|route| applications.remove(owner_of(&route.service)));
-        Ok(failing.collect())
+        let failing = BTreeSet::from_iter(failing.map(|route| owner_of(&route.service)));
+        let needs_judgement = |application: &Application| {
+            failing.contains(application.name.as_str())
+                || isopod_timeline::lasting_error_rise(application, time_s).is_some()
+        };
+        Ok(applications.into_values().filter(needs_judgement).collect())
     }
 
     fn add_traffic(&mut self, traffic: &ProxyTraffic, time_s: i64, batch: &mut Batch) {
@@ -171,21 +175,27 @@ impl Sampler {
     }
 }
 
-/// Marks an application's release if its errors have risen.
+/// Marks an application's release if its errors have risen, and again once they have stopped.
 fn judge_release(data_root: &Path, application: &Application) -> Result<()> {
     let now_s = Timestamp::now().seconds();
-    if !isopod_timeline::is_judged(application, now_s) {
+    let is_marked = isopod_timeline::lasting_error_rise(application, now_s).is_some();
+    if !is_marked && !isopod_timeline::is_judged(application, now_s) {
         return Ok(());
     }
     let range = isopod_timeline::lookback(now_s, now_s);
     let timeline = Store::of(data_root).timeline(&application.name, range)?;
 
-    if let Some(rise) = isopod_timeline::error_rise(application, &timeline)
+    let mark = if is_marked {
+        isopod_timeline::error_end(application, &timeline)
+    } else {
+        isopod_timeline::error_rise(application, &timeline)
+    };
+    if let Some(mark) = mark
         && let Some(number) = application.current
     {
-        tracing::warn!(application = application.name, release = number, "{rise}");
+        tracing::warn!(application = application.name, release = number, "{mark}");
         let directories = Directories { data_root, run_directory: ".".as_ref() };
-        isopod_release::mark_release(directories, &application.name, number, rise)?;
+        isopod_release::mark_release(directories, &application.name, number, mark)?;
     }
     Ok(())
 }

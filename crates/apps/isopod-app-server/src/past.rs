@@ -14,6 +14,7 @@ use isopod_base::times::Timestamp;
 use isopod_client::Client;
 use isopod_client::api::apps::Lookup;
 use isopod_log_archive::{Archive, Mask, Match, Matches, Pattern, Query};
+use isopod_release::Directories;
 use isopod_timeline::{Range, Store};
 
 use crate::collector::Collector;
@@ -116,7 +117,7 @@ impl<'a> Past<'a> {
             ..Query::default()
         };
 
-        let logs = self.logs(query.since).await?;
+        let logs = self.logs(query.since, query.until).await?;
         let known = logs.services()?;
         if let Some(name) = query.services.iter().find(|name| !known.contains(*name)) {
             let known = Vec::from_iter(known).join(", ");
@@ -163,27 +164,16 @@ impl<'a> Past<'a> {
     async fn add_new_lines(&self, comparison: &mut Comparison) -> Result<()> {
         let start_s = comparison.since_s;
         let end_s = comparison.until_s.min(start_s + ONSET_S);
-        let logs = self.logs(Some(at_second(start_s - DAY_S))).await?;
+        let logs = self.logs(Some(at_second(start_s - DAY_S)), Some(at_second(end_s))).await?;
         comparison.gaps.extend(logs.gaps.clone());
 
-        // Each service has its own search, so that a noisy one hides no other's lines.
-        let lines_in = |since_s: i64, until_s: i64| -> Result<Vec<Match>> {
-            let since = Some(at_second(since_s));
-            let until = Some(Timestamp::from_nanos(at_second(until_s).nanos() - 1));
-            let mut lines = Vec::new();
-            for service in logs.services()? {
-                let query = Query { services: vec![service], since, until, ..Query::default() };
-                lines.extend(logs.search(query)?.lines);
-            }
-            Ok(lines)
-        };
-        let before = lines_in(start_s - DAY_S, start_s)?;
+        let before = logs.lines_in(start_s - DAY_S, start_s, &mut comparison.gaps)?;
         if before.is_empty() {
             comparison.gaps.push("the day before has no log lines to compare with".to_owned());
             return Ok(());
         }
 
-        let period = lines_in(start_s, end_s)?;
+        let period = logs.lines_in(start_s, end_s, &mut comparison.gaps)?;
         let new = isopod_timeline::new_lines(&before, &period).into_iter();
         comparison.new_lines =
             new.map(|(line, count)| NewLine { first: describe(line), count }).collect();
@@ -218,23 +208,28 @@ impl<'a> Past<'a> {
         Ok(timeline)
     }
 
-    async fn logs(&self, since: Option<Timestamp>) -> Result<Logs<'_>> {
+    async fn logs(&self, since: Option<Timestamp>, until: Option<Timestamp>) -> Result<Logs<'_>> {
         let (record, name) = (&self.record, &self.record.name);
         if let Some(found) = &self.on_cluster {
             let variables = found.deployed.variables().await?;
             let mask = Mask::new(&variables.own);
             let services = services_of(record);
             let (text, gaps) =
-                isopod_app_cluster::read_logs(&found.deployed, &services, since).await?;
+                isopod_app_cluster::read_logs(&found.deployed, &services, since, until).await?;
             return Ok(Logs { record, lines: Lines::Text(text), mask, gaps });
         }
 
         let stored = self.engine.apps().store_logs(name).await;
         let gap = stored.err().map(|error| format!("the latest lines are missing: {error}"));
+
+        // A value that was replaced may still be in use, and old lines have it.
+        let present = self.engine.apps().effective_variables(name).await?;
+        let directories = Directories { data_root: self.data_root, run_directory: ".".as_ref() };
+        let released = isopod_release::read_released_variables(directories, name)?;
         Ok(Logs {
             record,
             lines: Lines::Archive(Archive::on_engine(self.data_root, name)),
-            mask: Mask::new(&self.engine.apps().effective_variables(name).await?),
+            mask: Mask::new(present.iter().chain(released.iter().flatten())),
             gaps: gap.into_iter().collect(),
         })
     }
@@ -248,6 +243,24 @@ impl Logs<'_> {
             services.extend(archive.services()?);
         }
         Ok(services)
+    }
+
+    /// Returns the lines of a period for a comparison, and adds a gap for each service that has too many.
+    fn lines_in(&self, since_s: i64, until_s: i64, gaps: &mut Vec<String>) -> Result<Vec<Match>> {
+        let since = Some(at_second(since_s));
+        let until = Some(Timestamp::from_nanos(at_second(until_s).nanos() - 1));
+        let mut all = Vec::new();
+        // Each service has its own search, so that a noisy one hides no other's lines.
+        for service in self.services()? {
+            let query = Query { services: vec![service.clone()], since, until, ..Query::default() };
+            let Matches { lines, cut_at } = self.search(query)?;
+            all.extend(lines);
+            if let Some(cut_at) = cut_at {
+                let [from, to] = [at_second(since_s), cut_at].map(Timestamp::rfc3339);
+                gaps.push(format!("{service} has too many lines: those from {from} to {to} were not compared, so its new lines may be wrong"));
+            }
+        }
+        Ok(all)
     }
 
     fn search(&self, query: Query) -> Result<Matches> {
@@ -307,4 +320,30 @@ fn at_second(seconds: i64) -> Timestamp {
 
 fn invalid(message: impl Into<String>) -> Problem {
     Problem::new(Code::Invalid, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_app::Release;
+
+    use super::*;
+
+    #[test]
+    fn a_comparison_names_the_lines_that_it_leaves_out() {
+        let services = [("web".to_owned(), Default::default())].into();
+        let releases = vec![Release { services, ..Release::default() }];
+        let record = Application { releases, ..Application::new("shop") };
+        let mut text = isopod_log_archive::header("web", "web-1");
+        for second in 1..=2 {
+            text += &format!("1970-01-01T00:00:0{second}Z stdout {}\n", "x".repeat(5 << 20));
+        }
+        let lines = Lines::Text(text.into_bytes());
+        let logs = Logs { record: &record, lines, mask: Mask::default(), gaps: Vec::new() };
+
+        let mut gaps = Vec::new();
+        assert_eq!(logs.lines_in(2, 9, &mut gaps).unwrap().len(), 1);
+        assert!(gaps.is_empty());
+        assert_eq!(logs.lines_in(0, 9, &mut gaps).unwrap().len(), 1);
+        assert!(gaps.concat().starts_with("web has too many lines"), "{gaps:?}");
+    }
 }

@@ -16,6 +16,9 @@ use crate::{Block, Mask, Matches, Query, frames};
 
 /// The directory of all applications' logs, in an engine's data root.
 pub const ENGINE_DIRECTORY: &str = "logs-v2";
+/// The line that stands for those which [`Archive::read`] leaves out. It has the time of their newest.
+pub const CUT_NOTICE: &str =
+    "[isopod: earlier lines are left out; `isopod search-logs --until TIME` has them]";
 /// The unit in which old lines are deleted.
 const SEGMENT_BYTES: u64 = 2 << 20;
 const DAY_S: i64 = 24 * 3600;
@@ -114,16 +117,22 @@ impl Archive {
     }
 
     /// Returns the end of each service's lines that a query matches, for [`crate::parse`]. The text may
-    /// have other lines too.
+    /// have other lines too. A service that has more begins with [`CUT_NOTICE`].
     ///
     /// # Errors
     /// Fails if a file cannot be read.
     pub fn read(&self, query: &Query) -> io::Result<Vec<u8>> {
         let mut text = self.read_earlier(query.since)?;
         for service in self.services()? {
-            let query = Query { services: vec![service], ..query.clone() };
+            let query = Query { services: vec![service.clone()], ..query.clone() };
+            let Matches { lines, cut_at } = self.search_segments(&query)?.finish(&query);
+            if let Some(time) = cut_at {
+                text.extend(crate::header(&service, &service).bytes());
+                writeln!(text, "{} stderr {CUT_NOTICE}", time.rfc3339_nanos())?;
+            }
+
             let mut source = None;
-            for line in self.search_segments(&query)?.finish(&query).lines {
+            for line in lines {
                 if source.as_ref() != Some(&line.source) {
                     text.extend(
                         crate::header(&line.source.service, &line.source.container).bytes(),
@@ -137,6 +146,14 @@ impl Archive {
             }
         }
         Ok(text)
+    }
+
+    /// Deletes all segments.
+    ///
+    /// # Errors
+    /// Fails if one cannot be deleted.
+    pub fn delete(&self) -> io::Result<()> {
+        isopod_base::files::ignore_missing(std::fs::remove_dir_all(&self.directory))
     }
 
     /// Deletes the files of isopod 0.3 that are past their age.

@@ -80,7 +80,7 @@ impl Block {
         let head = &mut self.head;
         for line in text.strip_suffix(b"\n").unwrap_or(text).split(|byte| *byte == b'\n') {
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            self.text.extend_from_slice(&line[..line.len().min(LINE_BYTES_MAX)]);
+            self.text.extend_from_slice(line);
             self.text.push(b'\n');
 
             varint::put(&mut self.stamps, time_ns.wrapping_sub(head.last_ns).cast_unsigned());
@@ -111,7 +111,14 @@ impl Block {
     }
 
     pub(crate) fn encode(&self, mask: &Mask) -> io::Result<Vec<u8>> {
-        let text = mask.apply(&self.text);
+        // A line is cut after it was masked, or the start of a value could stay.
+        let masked = mask.apply(&self.text);
+        let mut text = Vec::with_capacity(masked.len());
+        for line in masked.split_inclusive(|byte| *byte == b'\n') {
+            text.extend_from_slice(&line[..(line.len() - 1).min(LINE_BYTES_MAX)]);
+            text.push(b'\n');
+        }
+
         let mut filter = Vec::new();
         if text.len() >= FILTERED_BYTES_MIN {
             filter.resize(1 << (FILTER_BITS - 3), 0);

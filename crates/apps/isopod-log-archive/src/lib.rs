@@ -11,6 +11,7 @@
 //! ```
 
 mod archive;
+mod backlog;
 mod block;
 mod budget;
 mod format;
@@ -20,7 +21,8 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-pub use archive::{Archive, ENGINE_DIRECTORY};
+pub use archive::{Archive, CUT_NOTICE, ENGINE_DIRECTORY};
+pub use backlog::{Backlog, GAP_NOTICE};
 pub use block::{Block, Source};
 pub use budget::{budget_bytes, tidy};
 pub use format::{Line, Selection, UnknownFormat, header, parse};

@@ -1,6 +1,7 @@
 //! The replacement of an application's stored values in its logs.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use isopod_app::Variable;
 use memchr::memmem::Finder;
@@ -17,15 +18,26 @@ impl Mask {
     /// Returns the mask of some variables. Each line of a value is masked by itself.
     pub fn new<'a>(variables: impl IntoIterator<Item = (&'a String, &'a Variable)>) -> Self {
         let mut values = Vec::new();
+        let mut seen = BTreeSet::new();
         for (name, Variable { value, is_password, .. }) in variables {
             let bytes_min = if *is_password { PASSWORD_BYTES_MIN } else { VALUE_BYTES_MIN };
             for line in value.lines().map(str::trim).filter(|line| line.len() >= bytes_min) {
-                values.push((Finder::new(line).into_owned(), format!("<stored {name}>")));
+                if seen.insert(line) {
+                    values.push((Finder::new(line).into_owned(), format!("<stored {name}>")));
+                }
             }
         }
         // A URL that holds a password is masked as a whole.
         values.sort_by_key(|(finder, _)| std::cmp::Reverse(finder.needle().len()));
         Self(values)
+    }
+
+    /// Reports whether masking can give a text these bytes, in either case of ASCII letters.
+    pub(crate) fn may_produce(&self, literal: &[u8]) -> bool {
+        let literal = String::from_utf8_lossy(literal).to_ascii_lowercase();
+        self.0.iter().any(|(_, replacement)| {
+            literal.contains(['<', '>']) || replacement.to_ascii_lowercase().contains(&literal)
+        })
     }
 
     /// Masks any number of lines.

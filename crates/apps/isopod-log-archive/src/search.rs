@@ -20,6 +20,8 @@ pub struct Pattern {
     regex: Regex,
     /// Bytes that each match has, apart from the case of ASCII letters.
     literal: Vec<u8>,
+    /// Whether it may have an anchor for the whole text, and so must be given each line alone.
+    needs_single_lines: bool,
 }
 
 /// The lines to look for.
@@ -77,7 +79,7 @@ impl Pattern {
         let regex = builder.case_insensitive(ignores_case).unicode(!text.is_ascii()).build()?;
         // The filters know the cases of ASCII only.
         let literal = if ignores_case && !text.is_ascii() { "" } else { text };
-        Ok(Self { regex, literal: literal.into() })
+        Ok(Self { regex, literal: literal.into(), needs_single_lines: false })
     }
 
     /// Reads a regular expression, in the syntax of the crate `regex`.
@@ -87,7 +89,10 @@ impl Pattern {
     pub fn regex(text: &str, ignores_case: bool) -> Result<Self, regex::Error> {
         let mut builder = RegexBuilder::new(text);
         let regex = builder.case_insensitive(ignores_case).multi_line(true).build()?;
-        Ok(Self { regex, literal: Vec::new() })
+        // After `(?-m)`, `^` and `$` are such anchors too. A wrong guess costs only time.
+        let may_clear_flag = text.contains("(?") && text.contains('-');
+        let needs_single_lines = may_clear_flag || text.contains(r"\A") || text.contains(r"\z");
+        Ok(Self { regex, literal: Vec::new(), needs_single_lines })
     }
 }
 
@@ -114,7 +119,8 @@ impl Query {
     /// Returns the lines of a text that match, each with its index.
     fn matching_lines<'a>(&self, text: &'a [u8]) -> Vec<(usize, &'a [u8])> {
         let mut lines = Vec::new();
-        let mut skipper = self.pattern.as_ref().map(|pattern| &pattern.regex);
+        let pattern = self.pattern.as_ref().filter(|pattern| !pattern.needs_single_lines);
+        let mut skipper = pattern.map(|pattern| &pattern.regex);
         let (mut rest, mut index) = (text, 0);
         while !rest.is_empty() {
             // One search over many lines is far quicker than one for each.
@@ -154,15 +160,20 @@ impl Matches {
     fn add_block(&mut self, block: Stored<'_>, place: [usize; 2], query: &Query) -> Option<()> {
         let time_of = |nanos: i64| Timestamp::from_nanos(nanos.into());
         let latest = time_of(block.head.latest_ns);
+        // The filter knows the text as it was stored, without the masks of this search.
+        let may_match = |pattern: &Pattern| {
+            block.may_contain(&pattern.literal) || query.mask.may_produce(&pattern.literal)
+        };
         let is_wanted = query.has_source(&block.head.source)
             && query.overlaps(time_of(block.head.earliest_ns), latest)
             && Some(latest) >= self.cut_at
-            && query.pattern.as_ref().is_none_or(|pattern| block.may_contain(&pattern.literal));
+            && query.pattern.as_ref().is_none_or(may_match);
         if !is_wanted {
             return None;
         }
 
-        let text = block.text()?;
+        let stored = block.text()?;
+        let text = query.mask.apply(&stored);
         let lines = query.matching_lines(&text);
         lines.first()?;
         let stamps = block.stamps()?;
@@ -193,13 +204,15 @@ impl Matches {
                 id: String::new(),
                 release: release_at(line.time),
             });
-            if query.has_source(&source) {
-                self.add(&source, (line.time, line.is_stderr), line.text, [0, 0, index], query);
+            let masked = query.mask.apply(line.text);
+            if query.has_source(&source) && query.is_match(&masked) {
+                self.add(&source, (line.time, line.is_stderr), &masked, [0, 0, index], query);
             }
         }
         Ok(())
     }
 
+    /// Adds a line that is masked and has matched, if its time is wanted.
     fn add(
         &mut self,
         source: &Arc<Source>,
@@ -211,11 +224,8 @@ impl Matches {
         if !query.overlaps(time, time) || Some(time) < self.cut_at {
             return;
         }
-        let text = query.mask.apply(line);
-        if query.is_match(&text) {
-            let source = Arc::clone(source);
-            self.lines.push(Match { source, time, is_stderr, text: text.into_owned(), place });
-        }
+        let source = Arc::clone(source);
+        self.lines.push(Match { source, time, is_stderr, text: line.to_vec(), place });
     }
 
     /// Adds the result of a search in other segments.

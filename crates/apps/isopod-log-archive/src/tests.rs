@@ -57,7 +57,7 @@ proptest! {
     #[test]
     fn a_search_finds_what_a_loop_over_all_lines_finds(
         blocks in prop::collection::vec((0..2_usize, 0..3_i64, prop::collection::vec((0..500_i64, "[abB ]{0,6}"), 0..12)), 0..10),
-        pattern in prop::sample::select(&["", "ab", "^a", "b$", "^$", "a\\sb", "(?s)a.*B", "(?i)bb"][..]),
+        pattern in prop::sample::select(&["", "ab", "^a", "b$", "^$", "a\\sb", "(?s)a.*B", "(?i)bb", "\\Aa", "b\\z", "(?-m)^a"][..]),
         services in prop::sample::subsequence(vec!["db".to_owned(), "web".to_owned()], 0..2),
         (since, until, limit) in (0..200_i64, 300..500_i64, 1..40_usize),
     ) {
@@ -186,8 +186,57 @@ fn a_secret_is_neither_stored_nor_found() {
     fixture.archive.append(&block("web", &lines), &Mask::default(), at(0)).unwrap();
     let query = Query { mask, ..Query::default() };
     assert_eq!(texts(&fixture.archive.search(&query).unwrap()), masked);
-    let guess = Query { pattern: Pattern::literal("s3c", false).ok(), ..query };
-    assert!(fixture.archive.search(&guess).unwrap().lines.is_empty());
+    let count = |pattern: Result<Pattern, regex::Error>| {
+        let guess = Query { pattern: Some(pattern.unwrap()), ..query.clone() };
+        fixture.archive.search(&guess).unwrap().lines.len()
+    };
+    assert_eq!(count(Pattern::literal("s3c", false)), 0);
+    // A right guess and a wrong one have the same answer.
+    assert_eq!(count(Pattern::regex("with s3c|<stored KEY>", false)), 1);
+    assert_eq!(count(Pattern::regex("with s3x|<stored KEY>", false)), 1);
+
+    // The filter of a large block has not seen the replacement.
+    fixture.store("web", 1, &("GET / 200\n".repeat(10_000) + "s3cr3t"));
+    assert_eq!(count(Pattern::literal("<stored KEY>", false)), 2);
+    assert_eq!(count(Pattern::literal("key", true)), 2);
+
+    // The limit of a line falls within the value.
+    let fixture = Fixture::new();
+    let long = "x".repeat((64 << 10) - 3) + "s3cr3t";
+    fixture.archive.append(&block("web", &[(1, long.as_str())]), &query.mask, at(0)).unwrap();
+    assert_eq!(fixture.find(None)[0].trim_start_matches('x'), "<st");
+}
+
+#[test]
+fn a_read_that_is_cut_says_so_and_until_leads_to_the_rest() {
+    let fixture = Fixture::new();
+    (1..4).for_each(|day| fixture.store("web", day, &day.to_string()));
+    let read = |until: Option<Timestamp>| {
+        let query = Query { until, limit: Some(2), ..Query::default() };
+        let text = fixture.archive.read(&query).unwrap();
+        let lines = parse(&text).unwrap();
+        Vec::from_iter(lines.iter().map(|line| String::from_utf8_lossy(line.text).into_owned()))
+    };
+    assert_eq!(read(None), [CUT_NOTICE, "2", "3"]);
+    assert_eq!(read(Some(at(DAY_S))), ["1"]);
+}
+
+#[test]
+fn a_backlog_keeps_its_newest_blocks_and_marks_the_gap() {
+    let fixture = Fixture::new();
+    let mut waiting = Backlog::new(fixture.archive.clone(), Mask::default());
+    for number in 0..20_i64 {
+        waiting.push(block("web", &[(number, number.to_string().as_str())]));
+    }
+    let obstacle = fixture.root.path().join(ENGINE_DIRECTORY);
+    std::fs::write(&obstacle, "").unwrap();
+    assert!(waiting.store(at(0)).is_err());
+
+    std::fs::remove_file(obstacle).unwrap();
+    waiting.store(at(0)).unwrap();
+    let found = fixture.find(None);
+    assert_eq!(found.len(), backlog::BLOCKS_MAX + 1);
+    assert_eq!((found[0].as_bytes(), found[1].as_str()), (GAP_NOTICE, "4"));
 }
 
 #[test]

@@ -132,6 +132,24 @@ pub fn read_source(directories: Directories<'_>, name: &str) -> Result<Option<So
     }
 }
 
+/// Returns the stored variables with which the kept releases were made.
+pub fn read_released_variables(
+    directories: Directories<'_>,
+    name: &str,
+) -> Result<Vec<isopod_app::StoredVariables>> {
+    let store = directories.store(name)?;
+    let application = store.load()?;
+    let kept = application.releases.iter().filter(|release| release.is_kept);
+    let services = kept.flat_map(|release| release.services.values());
+    let ids = BTreeSet::from_iter(services.map(|service| &service.source_id));
+
+    let mut variables = Vec::new();
+    for id in ids.into_iter().filter(|id| !id.is_empty()) {
+        variables.extend(store.source(id)?.map(|source| source.stored));
+    }
+    Ok(variables)
+}
+
 /// Sets the `late_failure` of a release, if that still runs and no other has begun.
 ///
 /// It takes no turn among the operations. One that saves an older copy of the record drops the mark, and

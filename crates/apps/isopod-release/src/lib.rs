@@ -24,7 +24,10 @@ mod site;
 mod store;
 mod worker;
 
-pub use action::{Action, Directories, Rollback, check_name, mark_release, perform, read_output, read_source};
+pub use action::{
+    Action, Directories, Rollback, check_name, mark_release, perform, read_output,
+    read_released_variables, read_source,
+};
 pub use archive::{Archive, ArchiveError};
 pub use backup_age::backup_warning;
 pub use client::Audience;

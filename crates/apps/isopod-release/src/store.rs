@@ -11,6 +11,7 @@ use isopod_app::{
     PendingVariables, Place, RECORD_FILE, Source, VARIABLES_FILE, VERSION, Variables,
 };
 use isopod_base::files::{self, FileError};
+use isopod_base::times::Timestamp;
 use isopod_compose_executor::Model;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -76,6 +77,7 @@ struct Holds<'a> {
 
 pub(crate) struct Store {
     name: String,
+    data_root: PathBuf,
     directory: PathBuf,
     /// The lock file that is held during each update of the record or the stops. `SetPlace`
     /// writes the record without holding the application's lock.
@@ -86,6 +88,7 @@ impl Store {
     pub(crate) fn new(data_root: &Path, run_directory: &Path, name: &str) -> Self {
         Self {
             name: name.to_owned(),
+            data_root: data_root.to_owned(),
             directory: data_root.join(DIRECTORY).join(name),
             write_lock: run_directory.join(format!("{name}.write")),
         }
@@ -93,8 +96,13 @@ impl Store {
 
     /// Returns the store of this application's files in another directory, to be read.
     pub(crate) fn in_directory(&self, directory: &Path) -> Self {
-        let Self { name, write_lock, .. } = self;
-        Self { name: name.clone(), directory: directory.to_owned(), write_lock: write_lock.clone() }
+        let Self { name, data_root, write_lock, .. } = self;
+        Self {
+            name: name.clone(),
+            data_root: data_root.clone(),
+            directory: directory.to_owned(),
+            write_lock: write_lock.clone(),
+        }
     }
 
     /// Takes over the record and the kept releases of another store, without its open transaction.
@@ -226,7 +234,21 @@ impl Store {
         }
         // The directory stays if it has variables.
         std::fs::remove_dir(&self.directory).ok();
+        self.forget_past();
         Ok(())
+    }
+
+    /// Keeps the logs and the timeline from the next application of this name. Failures are logged,
+    /// since a full disk must not fail the deletion that frees it.
+    fn forget_past(&self) {
+        let logs = isopod_log_archive::Archive::on_engine(&self.data_root, &self.name);
+        if let Err(error) = logs.delete() {
+            tracing::warn!(%error, "cannot delete the stored logs");
+        }
+        let timelines = isopod_timeline::Store::of(&self.data_root);
+        if let Err(error) = timelines.forget(&self.name, Timestamp::now().seconds()) {
+            tracing::warn!(%error, "cannot end the timeline");
+        }
     }
 
     pub(crate) fn model(&self, number: u64) -> Result<Model> {
@@ -402,6 +424,20 @@ mod tests {
         assert!(store.model(1).is_ok() && store.model(2).is_err());
         let holds = std::fs::read_to_string(store.directory.join(HOLDS_FILE)).expect("the holds");
         assert_eq!(holds, r#"{"version":1,"images":[],"volumes":["copy-a"]}"#);
+    }
+
+    #[test]
+    fn a_forgotten_application_takes_only_its_own_logs_along() {
+        let root = tempfile::tempdir().expect("a directory");
+        let logs = root.path().join(isopod_log_archive::ENGINE_DIRECTORY);
+        for service in ["shop/web", "blog/web"] {
+            std::fs::create_dir_all(logs.join(service)).expect("a directory");
+        }
+        let store = Store::new(root.path(), root.path(), "shop");
+        store.save(&Application::new("shop")).expect("a record");
+
+        store.forget().expect("it is deleted");
+        assert!(!logs.join("shop").exists() && logs.join("blog").exists());
     }
 
     #[test]

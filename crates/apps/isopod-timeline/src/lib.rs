@@ -29,7 +29,7 @@ mod tests;
 pub use new_lines::new_lines;
 pub use period::{compare, lookback};
 pub use releases::{
-    add_releases, differences, error_rise, is_judged, lasting_error_rise, release_at,
+    add_releases, differences, error_end, error_rise, is_judged, lasting_error_rise, release_at,
 };
 pub use sample::{Batch, SITE, Sample, Usage};
 pub use series::{Range, Series};

@@ -10,13 +10,15 @@ use crate::{DAY_S, HOUR_S, MINUTE_S};
 
 /// The start of a `late_failure` that [`error_rise`] has worded.
 const RISE: &str = "its errors rose";
+/// The words that [`error_end`] puts before those.
+const ENDED: &str = "for a while, ";
 /// Later errors more likely have another cause.
 const JUDGED_S: i64 = HOUR_S;
 /// The time in which the predecessor may have had the same trouble already.
 const RECENT_S: i64 = 10 * MINUTE_S;
 const ERRORS_MIN: u64 = 10;
-/// The errors of one minute may be those of the switch itself.
-const BAD_MINUTES_MIN: usize = 2;
+/// The switch may come minutes after the release's start, and its own errors may fall into two minutes.
+const BAD_MINUTES_MIN: usize = 3;
 const EARLIER_REQUESTS_MIN: u64 = 20;
 /// The new share must be this many times the old one, and this much higher.
 const FACTOR: f64 = 3.0;
@@ -57,7 +59,9 @@ pub fn release_at(application: &Application, time_s: i64) -> Option<u64> {
 /// Reports whether [`error_rise`] can find anything, which spares the reading of a timeline.
 #[must_use]
 pub fn is_judged(application: &Application, now_s: i64) -> bool {
-    let release = application.current_release().filter(|it| it.late_failure.is_empty());
+    let is_unmarked =
+        |it: &&Release| it.late_failure.is_empty() || it.late_failure.starts_with(ENDED);
+    let release = application.current_release().filter(is_unmarked);
     application.transaction.is_none()
         && release.and_then(time_of).is_some_and(|time_s| (0..JUDGED_S).contains(&(now_s - time_s)))
 }
@@ -80,7 +84,8 @@ pub fn error_rise(application: &Application, timeline: &Timeline) -> Option<Stri
     let has_risen = new.errors >= ERRORS_MIN
         && new.bad_minutes >= BAD_MINUTES_MIN
         && old.requests >= EARLIER_REQUESTS_MIN
-        && new.share() >= (old_share * FACTOR).max(old_share + SHARE_RISE_MIN);
+        && new.share() >= (old_share * FACTOR).max(old_share + SHARE_RISE_MIN)
+        && !have_errors_stopped(timeline, began_s);
     has_risen.then(|| {
         let [new, old] = [new, old].map(|counts| counts.share() * 100.0);
         format!(
@@ -90,7 +95,23 @@ pub fn error_rise(application: &Application, timeline: &Timeline) -> Option<Stri
     })
 }
 
-/// Returns the current release, if it was marked by [`error_rise`] and is less than a day old. By then
+/// Returns the `late_failure` that replaces the one of [`error_rise`], if the errors have stopped. The
+/// history keeps it, but it is no longer a flaw.
+#[must_use]
+pub fn error_end(application: &Application, timeline: &Timeline) -> Option<String> {
+    let marked = application.current_release().filter(|it| it.late_failure.starts_with(RISE))?;
+    let have_stopped = have_errors_stopped(timeline, time_of(marked)?);
+    have_stopped.then(|| format!("{ENDED}{}", marked.late_failure))
+}
+
+/// Reports whether a release's last minutes were good. A lack of requests proves nothing.
+fn have_errors_stopped(timeline: &Timeline, began_s: i64) -> bool {
+    let Some(&last_s) = timeline.times_s.last() else { return false };
+    let recent = Counts::of(timeline, (last_s - RECENT_S).max(began_s + 1)..last_s + 1);
+    recent.requests >= EARLIER_REQUESTS_MIN && recent.share() < SHARE_RISE_MIN
+}
+
+/// Returns the current release, if it has the mark of [`error_rise`] and is less than a day old. By then
 /// the team has decided to keep it.
 #[must_use]
 pub fn lasting_error_rise(application: &Application, now_s: i64) -> Option<&Release> {

@@ -29,6 +29,8 @@ pub struct Range {
 pub struct Series<'a> {
     application: &'a str,
     range: Range,
+    /// The time at which an earlier application of this name was deleted.
+    pub(crate) deleted_s: Option<i64>,
     is_counted: Vec<bool>,
     domains: BTreeMap<String, Vec<Responses>>,
     services: BTreeMap<String, Vec<Option<Usage>>>,
@@ -90,6 +92,7 @@ impl<'a> Series<'a> {
         Self {
             application,
             range,
+            deleted_s: None,
             is_counted: vec![false; range.count],
             domains: BTreeMap::new(),
             services: BTreeMap::new(),
@@ -103,7 +106,10 @@ impl<'a> Series<'a> {
         let names = [self.application, SITE];
         for section in Section::all_in(file).filter(|it| names.contains(&it.application)) {
             for (second, sample) in decode(&section.entries()) {
-                self.add(day * DAY_S + second, sample);
+                let time_s = day * DAY_S + second;
+                if section.application == SITE || Some(time_s) > self.deleted_s {
+                    self.add(time_s, sample);
+                }
             }
         }
     }

@@ -14,6 +14,8 @@ use crate::sample::{DAY_BYTES_MAX, Section};
 use crate::{Batch, DAY_S, Range, Series};
 
 const DIRECTORY: &str = "timeline-v1";
+/// The file with a line `NAME SECONDS` for each application that was deleted.
+const DELETED_FILE: &str = "deleted";
 /// Today, and the 30 days before it.
 const DAYS_MAX: usize = 31;
 const BYTES_MAX: u64 = 256 << 20;
@@ -58,6 +60,7 @@ impl Store {
     /// Fails if a file cannot be read.
     pub fn timeline(&self, application: &str, range: Range) -> io::Result<Timeline> {
         let mut series = Series::new(application, range);
+        series.deleted_s = self.deletions()?.remove(application);
         for (day, path) in self.days()?.into_iter().filter(|(day, _)| range.needs_day(*day)) {
             match std::fs::read(path) {
                 // It has expired just now.
@@ -66,6 +69,23 @@ impl Store {
             }
         }
         Ok(series.finish())
+    }
+
+    /// Hides all that a deleted application has stored, so that a new one of its name does not inherit it.
+    ///
+    /// # Errors
+    /// Fails if the disk is full.
+    pub fn forget(&self, application: &str, now_s: i64) -> io::Result<()> {
+        let Some((first_day, _)) = self.days()?.pop_first() else { return Ok(()) };
+        let _lock = self.lock()?;
+        let mut deletions = self.deletions()?;
+        deletions.retain(|_, time_s| *time_s >= first_day * DAY_S);
+        deletions.insert(application.to_owned(), now_s);
+
+        let lines = deletions.iter().map(|(name, time_s)| format!("{name} {time_s}\n"));
+        let bytes = String::from_iter(lines).into_bytes();
+        let path = self.directory.join(DELETED_FILE);
+        files::replace(&path, &bytes, 0o600).map_err(|error| error.source)
     }
 
     /// Compresses the past days, and deletes those beyond the limits.
@@ -148,6 +168,19 @@ impl Store {
         let directory = File::open(&self.directory)?;
         directory.lock()?;
         Ok(directory)
+    }
+
+    /// Returns the time at which each name's last application was deleted.
+    fn deletions(&self) -> io::Result<BTreeMap<String, i64>> {
+        let text = match std::fs::read_to_string(self.directory.join(DELETED_FILE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            text => text?,
+        };
+        let parse = |line: &str| {
+            let (name, seconds) = line.split_once(' ')?;
+            Some((name.to_owned(), seconds.parse::<i64>().ok()?))
+        };
+        Ok(text.lines().filter_map(parse).collect())
     }
 
     /// Returns the files by their names, which are days since 1970.

@@ -274,10 +274,12 @@ fn a_comparison_has_the_release_that_ran_the_events_and_the_shifts() {
 fn a_release_is_marked_only_for_errors_of_its_own() {
     let (good, failing) = (|n| (n, 100, 0, 10), |n| (n, 100, 30, 10));
     for (runs, is_marked) in [
-        (vec![good(61), failing(2)], true),
+        (vec![good(61), failing(3)], true),
+        (vec![good(62), failing(2), good(1)], false),
+        (vec![good(61), failing(3), good(11)], false),
         (vec![good(61), failing(1), good(5)], false),
         (vec![good(61), (9, 100, 1, 10)], false),
-        (vec![good(61), (2, 4, 4, 10)], false),
+        (vec![good(61), (3, 3, 3, 10)], false),
         (vec![good(55), failing(15)], false),
         (vec![failing(61), good(5)], false),
         (vec![(61, 0, 0, 10), failing(5)], false),
@@ -288,11 +290,32 @@ fn a_release_is_marked_only_for_errors_of_its_own() {
 
     let mut application = shop(&[0, 60]);
     assert!(is_judged(&application, 70 * 60) && !is_judged(&application, 130 * 60));
-    let rise = error_rise(&application, &minutes(&[good(61), failing(2)], &[])).unwrap();
+    let rise = error_rise(&application, &minutes(&[good(61), failing(3)], &[])).unwrap();
     assert_eq!(rise, "its errors rose to 30.0 % of the requests, from 0.0 % in release 1");
     application.releases[1].late_failure = rise;
     assert!(lasting_error_rise(&application, DAY_S).is_some());
     assert!(lasting_error_rise(&application, 2 * DAY_S).is_none());
+
+    let end_after = |last| error_end(&application, &minutes(&[good(61), failing(3), last], &[]));
+    assert_eq!(end_after(good(5)), None);
+    assert_eq!(end_after((11, 0, 0, 10)), None);
+    let end = end_after(good(11)).unwrap();
+    application.releases[1].late_failure = end;
+    assert!(lasting_error_rise(&application, DAY_S).is_none());
+    assert!(is_judged(&application, 80 * 60));
+}
+
+#[test]
+fn a_new_application_inherits_nothing_from_a_deleted_namesake() {
+    let fixture = Fixture::new();
+    fixture.store.append(&mut batch(0, 1)).unwrap();
+    fixture.store.note("shop", TimelineEvent::default()).unwrap();
+    fixture.store.forget("shop", 30).unwrap();
+    fixture.store.forget("blog", 90).unwrap();
+    fixture.store.append(&mut batch(60, 10)).unwrap();
+
+    assert_eq!(fixture.requests(), 10);
+    assert!(fixture.store.timeline("shop", Range::by_minute(0, 60)).unwrap().events.is_empty());
 }
 
 #[test]

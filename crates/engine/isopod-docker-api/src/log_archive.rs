@@ -8,12 +8,14 @@ use std::sync::{Arc, Mutex};
 use http::StatusCode;
 use isopod_app::{
     Application, DIRECTORY, Outcome, PENDING_FILE, PendingVariables, RECORD_FILE, Release,
-    VARIABLES_FILE, parent_of,
+    VARIABLES_FILE, is_fork, parent_of,
 };
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_engine::{ContainerDetails, Engine, ListContainers, ReadLogs, StreamKind};
-use isopod_log_archive::{Archive, Block, ENGINE_DIRECTORY, Mask, Query, Source};
+use isopod_log_archive::{
+    Archive, Backlog, Block, ENGINE_DIRECTORY, GAP_NOTICE, Mask, Query, Source,
+};
 use serde::Deserialize;
 
 use crate::api::Api;
@@ -36,7 +38,6 @@ const LINES_MAX: usize = 1 << 20;
 const TAILS: [usize; 5] = [1, 1 << 8, 1 << 12, 1 << 16, LINES_MAX];
 /// Lines that were printed at once have one time, and may still be on their way to the file.
 const SETTLING_NS: i128 = 100_000_000;
-const GAP_NOTICE: &[u8] = b"[isopod: lines before this one are missing from the stored log]";
 
 /// The time of each container's last stored line, once it was looked up. Its lock allows one copy at a time.
 #[derive(Debug, Default)]
@@ -58,6 +59,8 @@ struct Copier<'a> {
     cursor: &'a mut Option<Timestamp>,
     /// Whether the container is about to be removed.
     is_last: bool,
+    /// The blocks of a last copy, from the first on that could not be written.
+    backlog: Option<Backlog>,
     /// It is read for the first new line.
     context: Option<Arc<Context>>,
 }
@@ -75,7 +78,9 @@ pub(crate) async fn read(call: Call) -> ApiResult<Reply> {
     application_directory(engine, &call.name)?;
     let archive = Archive::on_engine(&engine.config().data_root, &call.name);
     let skipped_ids = all_containers(engine).await?.into_iter().map(|it| it.id).collect();
-    let query = Query { since: call.query.time("since")?, skipped_ids, ..Query::default() };
+    let since = call.query.time("since")?;
+    let until = call.query.time("until")?;
+    let query = Query { since, until, skipped_ids, ..Query::default() };
 
     let text = blocking(move || archive.read(&query)).await;
     let text = text.map_err(|error| internal("read the stored logs", &error))?;
@@ -93,7 +98,7 @@ pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
     let mut result = Ok(());
     for container in &containers {
         if name.is_none_or(|name| label(container, PROJECT_LABEL) == name) {
-            result = result.and(store(&call.api, container, false).await);
+            result = result.and(store(&call.api, container, false).await.map(drop));
         }
     }
     if name.is_none() {
@@ -106,25 +111,37 @@ pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
     Reply::no_content()
 }
 
-/// Stores the rest of a container's log. A full disk must not fail the removal that frees it.
-pub(crate) async fn before_removal(api: &Api, name: &str) {
+/// Stores the rest of a container's log. A full disk must not fail the removal that frees it, so the
+/// lines that do not fit are returned for [`after_removal`].
+pub(crate) async fn before_removal(api: &Api, name: &str) -> Option<Backlog> {
     // The removal reports a container that does not exist.
-    if let Ok(container) = api.engine.inspector.container(name, false).await
-        && let Err(error) = store(api, &container, true).await
-    {
+    let container = api.engine.inspector.container(name, false).await.ok()?;
+    store(api, &container, true).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot keep the log of a removed container");
+        None
+    })
+}
+
+/// Stores the lines for which there was no space before the removal.
+pub(crate) async fn after_removal(backlog: Backlog) {
+    if let Err(error) = blocking(move || backlog.store(Timestamp::now())).await {
         tracing::warn!(%error, "cannot keep the log of a removed container");
     }
 }
 
-/// Stores a container's new lines, if it is one of an application's services.
-async fn store(api: &Api, container: &ContainerDetails, is_last: bool) -> io::Result<()> {
+/// Stores a container's new lines, if it is one of an application's services. Only a last copy has a backlog.
+async fn store(
+    api: &Api,
+    container: &ContainerDetails,
+    is_last: bool,
+) -> io::Result<Option<Backlog>> {
     let [name, service, number] =
         [PROJECT_LABEL, SERVICE_LABEL, NUMBER_LABEL].map(|name| label(container, name));
     let has_record =
         application_directory(&api.engine, name).is_ok_and(|it| it.join(RECORD_FILE).exists());
     // The output of `compose run` went to its user, and may be a dump or a secret.
     if !has_record || number.is_empty() || label(container, ONE_OFF_LABEL) == "True" {
-        return Ok(());
+        return Ok(None);
     }
 
     let archive = Archive::on_engine(&api.engine.config().data_root, name);
@@ -137,7 +154,24 @@ async fn store(api: &Api, container: &ContainerDetails, is_last: bool) -> io::Re
     let cursor = Arc::clone(lock(&api.log_cursors.0).entry(container.id.clone()).or_default());
     let cursor = &mut *cursor.lock().await;
     let engine = &api.engine;
-    Copier { engine, container, name, archive, source, cursor, is_last, context: None }.run().await
+    let mut copier = Copier {
+        engine,
+        container,
+        name,
+        archive,
+        source,
+        cursor,
+        is_last,
+        backlog: None,
+        context: None,
+    };
+    if let Err(error) = copier.run().await {
+        if copier.backlog.is_none() {
+            return Err(error);
+        }
+        tracing::warn!(%error, "cannot read the end of a removed container's log");
+    }
+    Ok(copier.backlog)
 }
 
 impl Copier<'_> {
@@ -184,7 +218,13 @@ impl Copier<'_> {
         let mut block = Block::new(self.source.clone());
 
         while let Some(line) = lines.recv().await {
-            let line = line.map_err(io::Error::other)?;
+            let line = match line {
+                Ok(line) => line,
+                Err(error) => {
+                    self.append(block).await?;
+                    return Err(io::Error::other(error));
+                }
+            };
             let is_stored = Some(line.time) == after;
             is_new |= is_stored;
             if is_stored || !is_new {
@@ -212,11 +252,25 @@ impl Copier<'_> {
 
     async fn append(&mut self, block: Block) -> io::Result<()> {
         let Some(last) = block.last_time() else { return Ok(()) };
+        if let Some(backlog) = &mut self.backlog {
+            backlog.push(block);
+            return Ok(());
+        }
+
         let (archive, context) = (self.archive.clone(), self.context().await?);
         // A request that is dropped during the write must not leave a cursor from before it.
         *self.cursor = None;
-        blocking(move || archive.append(&block, &context.mask, Timestamp::now())).await?;
-        *self.cursor = Some(last);
+        let write = move || Ok((archive.append(&block, &context.mask, Timestamp::now()), block));
+        let (written, block) = blocking(write).await?;
+        match written {
+            Ok(()) => *self.cursor = Some(last),
+            Err(error) if self.is_last => {
+                tracing::debug!(%error, "a log waits for the removal of its container");
+                let mask = self.context().await?.mask.clone();
+                self.backlog.insert(Backlog::new(self.archive.clone(), mask)).push(block);
+            }
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 
@@ -259,7 +313,9 @@ fn mask(data_root: &Path, name: &str) -> io::Result<Mask> {
     let file = |name: &str, file: &str| data_root.join(DIRECTORY).join(name).join(file);
     let own = variables::read(&file(name, VARIABLES_FILE))?.own;
     let parent = parent_of(name).map(|parent| variables::read(&file(parent, VARIABLES_FILE)));
-    let inherited = parent.transpose()?.unwrap_or_default().previews;
+    let parent = parent.transpose()?.unwrap_or_default();
+    // A fork runs with production's values.
+    let inherited = if is_fork(name) { parent.own } else { parent.previews };
 
     let pending = match std::fs::read(file(name, PENDING_FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -276,22 +332,32 @@ fn mask(data_root: &Path, name: &str) -> io::Result<Mask> {
 
 /// Deletes the logs of applications that were deleted, and those beyond the limits.
 fn tidy(data_root: &Path) -> io::Result<()> {
+    // No failure here may keep the limits from being applied.
+    let deleted = delete_unneeded(data_root);
+    isopod_log_archive::tidy(&data_root.join(ENGINE_DIRECTORY)).and(deleted)
+}
+
+fn delete_unneeded(data_root: &Path) -> io::Result<()> {
     let root = data_root.join(ENGINE_DIRECTORY);
     let names = crate::apps::names(data_root)?;
     for name in &names {
         Archive::on_engine(data_root, name).expire_earlier(Timestamp::now())?;
     }
     for entry in root.read_dir().into_iter().flatten() {
-        let name = entry?.file_name();
-        if !data_root.join(DIRECTORY).join(&name).join(RECORD_FILE).try_exists()? {
-            std::fs::remove_dir_all(root.join(name))?;
+        let entry = entry?;
+        let record = data_root.join(DIRECTORY).join(entry.file_name()).join(RECORD_FILE);
+        if entry.file_type()?.is_dir() && !record.try_exists()? {
+            isopod_base::files::ignore_missing(std::fs::remove_dir_all(entry.path()))?;
         }
     }
-    isopod_log_archive::tidy(&root)
+    Ok(())
 }
 
 async fn all_containers(engine: &Engine) -> ApiResult<Vec<ContainerDetails>> {
-    Ok(engine.inspector.containers(ListContainers { all: true, ..ListContainers::default() }).await?)
+    Ok(engine
+        .inspector
+        .containers(ListContainers { all: true, ..ListContainers::default() })
+        .await?)
 }
 
 fn label<'a>(container: &'a ContainerDetails, name: &str) -> &'a str {
@@ -302,4 +368,20 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stray_file_does_not_stop_the_tidying() {
+        let data_root = tempfile::tempdir().unwrap();
+        let root = data_root.path().join(ENGINE_DIRECTORY);
+        std::fs::create_dir_all(root.join("deleted/web")).unwrap();
+        std::fs::write(root.join("stray"), "").unwrap();
+
+        tidy(data_root.path()).unwrap();
+        assert!(!root.join("deleted").exists());
+    }
 }

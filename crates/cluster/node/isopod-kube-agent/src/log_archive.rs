@@ -69,9 +69,10 @@ pub(crate) async fn read(
     namespace: &str,
     project: &str,
     since: Option<Timestamp>,
+    until: Option<Timestamp>,
 ) -> io::Result<Vec<u8>> {
     let archive = archive(&agent.options.root_directory, &directory_name(namespace, project));
-    spawn_blocking(move || archive.read(&Query { since, ..Query::default() })).await?
+    spawn_blocking(move || archive.read(&Query { since, until, ..Query::default() })).await?
 }
 
 /// A namespace has no `_`, so no two projects share a directory.
@@ -85,10 +86,11 @@ fn archive(root: &Path, name: &str) -> Archive {
 
 /// Applies the limits to all projects, also to those that have left this node.
 fn tidy(root: &Path) -> io::Result<()> {
+    let limited = isopod_log_archive::tidy(&root.join(DIRECTORY));
     for entry in root.join(EARLIER_DIRECTORY).read_dir().into_iter().flatten() {
         archive(root, &entry?.file_name().to_string_lossy()).expire_earlier(Timestamp::now())?;
     }
-    isopod_log_archive::tidy(&root.join(DIRECTORY))
+    limited
 }
 
 async fn append(text: &mut Vec<u8>, path: PathBuf) {

@@ -167,7 +167,9 @@ impl Service {
             ["logArchive", namespace, project] => {
                 let since = parameters.all("sinceTime").next().map(Timestamp::parse).transpose();
                 let since = since.map_err(Refusal::bad_request)?;
-                let text = log_archive::read(agent, namespace, project, since).await;
+                let until = parameters.all("untilTime").next().map(Timestamp::parse).transpose();
+                let until = until.map_err(Refusal::bad_request)?;
+                let text = log_archive::read(agent, namespace, project, since, until).await;
                 let body = Full::from(text.map_err(Refusal::internal)?);
                 let response = respond(StatusCode::OK, "application/octet-stream", String::new());
                 Ok(response.map(|_| body.boxed_unsync()))

@@ -143,8 +143,14 @@ impl Apps<'_> {
     }
 
     /// Returns the logs of an application's removed containers, unless the engine keeps none.
-    pub async fn stored_logs(self, name: &str, since: &str) -> Result<Option<bytes::Bytes>> {
-        let path = format!("/isopod/logs/{}{}", segment(name), query(&[("since", since)]));
+    pub async fn stored_logs(
+        self,
+        name: &str,
+        since: &str,
+        until: &str,
+    ) -> Result<Option<bytes::Bytes>> {
+        let period = query(&[("since", since), ("until", until)]);
+        let path = format!("/isopod/logs/{}{period}", segment(name));
         match self.0.bytes(Method::GET, &path, Payload::Empty).await {
             Err(error) if is_unsupported(&error) => Ok(None),
             found => found.map(Some),

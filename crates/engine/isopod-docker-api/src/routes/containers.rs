@@ -232,9 +232,12 @@ pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
         force: call.query.switch("force"),
         volumes: call.query.switch("v"),
     };
-    crate::log_archive::before_removal(&call.api, &call.name).await;
+    let backlog = crate::log_archive::before_removal(&call.api, &call.name).await;
     call.api.engine.containers.remove_container(&call.name, options).await?;
     call.api.jobs.notice_removal();
+    if let Some(backlog) = backlog {
+        crate::log_archive::after_removal(backlog).await;
+    }
     Reply::no_content()
 }
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A bad release is found afterwards, from the timeline and the logs alone. The store goes by the minute,
-# so this takes five of them.
+# so this takes six of them.
 isopod import rootfs.tar demo
 fails '' pgrep -f '^isopod site-server'
 
@@ -58,9 +58,9 @@ isopod compose exec -T db rm /tmp/ill </dev/null
 # The second release fails every order.
 next_minute
 VERSION=2 isopod up --wait
-for _ in 1 2; do
+for _ in 1 2 3; do
     next_minute
-    order 6
+    order 4
 done
 await is 12 total domains errors
 await has 'its errors rose to 100.0 % of the requests, from 0.0 % in release 1' isopod releases
@@ -91,3 +91,10 @@ await isopod ps
 await pgrep -f '^isopod site-server'
 is 12 total domains errors
 is 37 eval 'isopod logs --grep begun | wc -l'
+
+# A replaced value stays masked, also in the lines that a container prints afterwards.
+starts=$(isopod logs --grep version web | wc -l)
+echo other-token | isopod env set -p shop --no-release TOKEN
+isopod compose restart web
+await is $((starts + 1)) eval 'isopod logs --grep version web | wc -l'
+is '' lines logs --grep s3cr3t
