@@ -96,7 +96,12 @@ async function past(): Promise<void> {
   await shoot("engine-search");
 
   await follow("Timeline");
-  await card("Events").getByRole("listitem").filter({ hasText: "release" }).getByRole("button").first().click();
+  await card("Events")
+    .getByRole("listitem")
+    .filter({ hasText: "release" })
+    .getByRole("button")
+    .first()
+    .click();
   await see("<b>serving</b>", card("The chosen time"));
   await shoot("engine-timeline");
 }

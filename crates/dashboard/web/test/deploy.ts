@@ -157,9 +157,9 @@ volumes: { ${volume}: {} }
 
       await visit(page, "applications/engine/diary/checkpoints");
       await confirm(/^Fork diary as of/);
-    const fork = await isopod("ps", "--quiet", "--filter", "name=diary--fork--");
-    assert.equal(await isopod("exec", fork, "cat", "/pages/steps"), "first\nfirst");
-    await press(/^Return to checkpoint/);
+      const fork = await isopod("ps", "--quiet", "--filter", "name=diary--fork--");
+      assert.equal(await isopod("exec", fork, "cat", "/pages/steps"), "first\nfirst");
+      await press(/^Return to checkpoint/);
       await see(/REPLACE +diary_pages/, card("Plan"));
       await shoot("checkpoints");
       await confirm(/^Return diary to/);

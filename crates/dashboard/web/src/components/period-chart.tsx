@@ -52,8 +52,18 @@ export function PeriodChart(props: PeriodChartProps) {
     return {
       ...base,
       cursor: { y: false, drag: { x: false }, points: { show: false } },
-      axes: [{ ...time, incrs: TICKS_S, values: (_, ticks, __, ___, step) => label(ticks, step) }, value],
-      series: [{}, ...series.map(({ color }) => ({ stroke: themeColor(color), width: 2, points: { size: 4, filter: isolated } }))],
+      axes: [
+        { ...time, incrs: TICKS_S, values: (_, ticks, __, ___, step) => label(ticks, step) },
+        value,
+      ],
+      series: [
+        {},
+        ...series.map(({ color }) => ({
+          stroke: themeColor(color),
+          width: 2,
+          points: { size: 4, filter: isolated },
+        })),
+      ],
       hooks: {
         init: [(chart) => chart.over.addEventListener("click", (event) => choose(chart, event))],
         draw: [(chart) => drawMarks(chart, latest.current.marks)],

@@ -22,7 +22,8 @@ export function forkAction(project: Application, time: string, fork: CreateFork)
     verb: "Fork",
     icon: "workloads",
     subject: `${project.name} as of ${time}`,
-    warning: "A copy starts with the data of that checkpoint, cut off from the outside. It is deleted after a day.",
+    warning:
+      "A copy starts with the data of that checkpoint, cut off from the outside. It is deleted after a day.",
     done: "The fork runs, and is listed among the applications.",
     run: () => submit({ project, change: { fork } }),
   };
@@ -62,7 +63,9 @@ function Checkpoints({ application: project }: { application: Application }) {
       kind: "actions",
       width: "56px",
       isEssential: true,
-      render: (it) => <ActionButtons compact actions={[forkAction(project, timeOf(it), { checkpoint: it.id })]} />,
+      render: (it) => (
+        <ActionButtons compact actions={[forkAction(project, timeOf(it), { checkpoint: it.id })]} />
+      ),
     },
     {
       title: "Actions",

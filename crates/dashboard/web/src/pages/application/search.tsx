@@ -52,7 +52,10 @@ export function LogSearch({ application }: { application: Application }) {
           ))}
         </select>
         <label>
-          <input type="checkbox" onChange={() => setForm({ ...form, isPattern: !form.isPattern })} />{" "}
+          <input
+            type="checkbox"
+            onChange={() => setForm({ ...form, isPattern: !form.isPattern })}
+          />{" "}
           Regular expression
         </label>
         <button type="submit" disabled={search.isRunning}>

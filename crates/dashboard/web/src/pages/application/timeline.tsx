@@ -68,7 +68,9 @@ function History({ application }: { application: Application }) {
   const choose = (seconds: number) => {
     const stepS = live.data?.step_s ?? 60;
     const start = Math.floor(seconds / stepS) * stepS;
-    const [since = "", until = ""] = [start, start + stepS].map((it) => new Date(it * 1000).toISOString());
+    const [since = "", until = ""] = [start, start + stepS].map((it) =>
+      new Date(it * 1000).toISOString(),
+    );
     const time = new Date(Math.min(seconds * 1000, Date.now()));
     moment.run(async () => ({
       time,
@@ -80,7 +82,11 @@ function History({ application }: { application: Application }) {
   return (
     <>
       <div class="form-row">
-        <select aria-label="Period" value={hours} onChange={(it) => setHours(Number(it.currentTarget.value))}>
+        <select
+          aria-label="Period"
+          value={hours}
+          onChange={(it) => setHours(Number(it.currentTarget.value))}
+        >
           {Object.entries(PERIODS).map(([label, value]) => (
             <option key={value} value={value}>
               The last {label}
