@@ -162,7 +162,7 @@ impl<'a> Line<'a> {
             ("compose", "ls" | "version") => Subject::Server,
             (
                 "checkpoints" | "compose" | "down" | "env" | "fork" | "jobs" | "move" | "promote"
-                | "releases" | "rollback" | "timeline" | "up" | "watch",
+                | "releases" | "rollback" | "search-logs" | "timeline" | "up" | "watch",
                 _,
             ) => Subject::Project,
             ("exec" | "logs" | "ps", _) => Subject::Shorthand,

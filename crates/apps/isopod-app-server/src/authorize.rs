@@ -1,6 +1,6 @@
 //! The one decision on what a caller may do.
 
-use isopod_app::{LossClass, parent_of};
+use isopod_app::{LossClass, is_fork, parent_of};
 use isopod_app_api::upload::Up;
 use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, Scope};
 
@@ -70,6 +70,8 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
 pub(crate) fn covers(role: &Role, name: &str) -> bool {
     match role {
         Role::Admin => true,
+        // A fork has production's data and its earlier secrets, and may be the last copy of a checkpoint.
+        Role::Viewer(_) | Role::Deployer(_) if is_fork(name) => false,
         Role::Viewer(names) | Role::Deployer(names) => {
             names.iter().any(|own| own == parent_of(name).unwrap_or(name))
         }

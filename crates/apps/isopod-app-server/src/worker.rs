@@ -252,7 +252,7 @@ impl Worker {
     fn note_action(&self, verdict: &Verdict) {
         let Self { header: Header { author, application, machine, .. }, request, .. } = self;
         let is_routine = matches!(&request.change, Change::TakeCheckpoint(terms) if terms.hourly);
-        if request.is_dry_run || is_routine {
+        if request.is_dry_run || is_routine || machine.is_private {
             return;
         }
 

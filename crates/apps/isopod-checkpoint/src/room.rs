@@ -184,8 +184,10 @@ impl Checkpoints {
     /// as its source, or as the only copy of what it replaces.
     pub(crate) fn is_awaited(&self, application: &str, id: &str) -> bool {
         let record = self.data_root.join(DIRECTORY).join(application).join(RECORD_FILE);
-        // No worker goes on from a record that cannot be read.
-        let Ok(record) = stored::read::<Application>(&record) else { return false };
+        let Ok(record) = stored::read::<Application>(&record) else {
+            // A record that cannot be read now may have such a return.
+            return record.try_exists().unwrap_or(true);
+        };
         let last = record.releases.last();
         let source = match record.transaction.and_then(|open| open.data_return) {
             Some(data_return) => Some(data_return.checkpoint),

@@ -255,6 +255,10 @@ fn all_give_way_to_production_but_those_in_use() {
     assert_eq!(site.ids().len(), 4);
     site.write("large", 1, 800);
     site.store.give_way().unwrap();
+    assert_eq!(site.ids(), [awaited.as_str(), open.as_str()]);
+
+    fs::write(directory.join("record.json"), "{").unwrap();
+    site.store.give_way().unwrap();
     assert_eq!(site.ids(), [awaited, open]);
 }
 

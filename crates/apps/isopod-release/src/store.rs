@@ -13,6 +13,7 @@ use isopod_app::{
 use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
 use isopod_compose_executor::Model;
+use isopod_trash::INCOMPLETE_FILE;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,6 @@ const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
 /// The engine looks for this file at boot.
 const HALTED_FILE: &str = "halted.json";
-const INCOMPLETE_FILE: &str = "incomplete.json";
 
 /// The work of the open transaction, which outlives its client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,6 +120,10 @@ impl Store {
                     self.save_source(id, &source)?;
                 }
             }
+        }
+        // The lack of a mark clears none, since the other's data may be only a part.
+        if let Some(id) = other.incomplete_mark()? {
+            self.mark_incomplete(&id)?;
         }
         self.save_outputs(&other.outputs()?)?;
         self.save(&application)?;
@@ -355,10 +359,7 @@ impl Store {
 
     /// Fails if a service would start on data whose replacement has failed.
     pub(crate) fn check_complete(&self) -> Result<()> {
-        let path = self.directory.join(INCOMPLETE_FILE);
-        let Some(Versioned { content: id, .. }) = read::<Versioned<String>>(&path)? else {
-            return Ok(());
-        };
+        let Some(id) = self.incomplete_mark()? else { return Ok(()) };
         // Only a caller without the lock sees an open transaction, which may still succeed.
         if self.load()?.transaction.is_some() {
             return Ok(());
@@ -368,8 +369,13 @@ impl Store {
              rollback --data --checkpoint {id}`. If you have repaired it yourself, delete {} on the \
              server",
             self.name,
-            path.display()
+            self.directory.join(INCOMPLETE_FILE).display()
         )))
+    }
+
+    fn incomplete_mark(&self) -> Result<Option<String>> {
+        let file = read::<Versioned<String>>(&self.directory.join(INCOMPLETE_FILE))?;
+        Ok(file.map(|file| file.content))
     }
 
     /// Returns the file with the cause for which the last checkpoint was not taken.
@@ -481,6 +487,10 @@ mod tests {
         store.save(&Application::new("shop")).expect("a record");
         let error = store.check_complete().expect_err("it is refused");
         assert!(error.to_string().contains("`isopod rollback --data --checkpoint abc`"), "{error}");
+
+        let other = store.in_directory(&root.path().join("other"));
+        other.replace_with(&store).expect("a copy");
+        assert!(other.is_incomplete());
 
         store.mark_complete().expect("the marker is deleted");
         assert!(store.check_complete().is_ok() && !store.is_incomplete());

@@ -76,7 +76,7 @@ fn scope(words: &[String]) -> Option<Scope> {
     {
         "up" | "env" | "promote" => Scope::Site(Some("--existing")),
         "apps" | "checkpoints" | "dashboard" | "explain" | "fork" | "jobs" | "releases"
-        | "rollback" | "site" | "status" => Scope::Site(None),
+        | "rollback" | "search-logs" | "site" | "status" | "timeline" => Scope::Site(None),
         "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,
         "cluster" | "restore" => Scope::Unclear,
         _ => return None,

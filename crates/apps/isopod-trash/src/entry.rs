@@ -16,10 +16,19 @@ use crate::{Error, Result, expiry};
 
 const VERSION: u32 = 1;
 const ENTRY_FILE: &str = "entry.json";
+/// The file in an application's directory that marks its data as half replaced. It stays with that data.
+pub const INCOMPLETE_FILE: &str = "incomplete.json";
 /// The parts of an application's directory that a return needs. The engine reads `holds.json`, and
 /// keeps the images that it names.
-const RECORD_PARTS: [&str; 6] =
-    [RECORD_FILE, VARIABLES_FILE, "holds.json", "models", "outputs.json", "sources"];
+const RECORD_PARTS: [&str; 7] = [
+    RECORD_FILE,
+    VARIABLES_FILE,
+    INCOMPLETE_FILE,
+    "holds.json",
+    "models",
+    "outputs.json",
+    "sources",
+];
 
 /// The description of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

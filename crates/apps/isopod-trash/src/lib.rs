@@ -23,7 +23,7 @@ use isopod_app::{Author, DIRECTORY, TRASH_DIRECTORY};
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
 
-pub use self::entry::{AnonymousMount, Entry, Item, OpenEntry, Origin};
+pub use self::entry::{AnonymousMount, Entry, INCOMPLETE_FILE, Item, OpenEntry, Origin};
 
 /// The time for which an entry is kept.
 pub const GRACE: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -21,7 +21,7 @@ use isopod_client::SYSTEM_SOCKET;
 /// The variables by which a user chooses an engine or its data.
 const CHOICES: [&str; 4] = ["DOCKER_CONTEXT", "DOCKER_HOST", "ISOPOD_DATA_ROOT", "ISOPOD_HOST"];
 /// The commands that act on an application or report on the site.
-const APPLICATION_COMMANDS: [&str; 16] = [
+const APPLICATION_COMMANDS: &[&str] = &[
     "apps",
     "backup",
     "checkpoints",
@@ -36,7 +36,9 @@ const APPLICATION_COMMANDS: [&str; 16] = [
     "releases",
     "restore",
     "rollback",
+    "search-logs",
     "status",
+    "timeline",
     "up",
 ];
 /// The variables that would lead root to the account's own directories.

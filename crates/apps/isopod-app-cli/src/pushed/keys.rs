@@ -18,7 +18,7 @@ use isopod_app_source::{
 };
 use isopod_base::ssh::Destination;
 use isopod_cli_extension::account;
-use isopod_client::api::apps::parent_of;
+use isopod_client::api::apps::{is_fork, parent_of};
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
 use isopod_docker_cli::args::{self, Flag, Parsed, text};
@@ -339,7 +339,7 @@ fn judge(asked: &str, names: &[String]) -> Result<Request> {
             check_flags(command, &flags, allowed)?;
             let project = flags.get("project-name").context("name the application with -p")?;
             let application = parent_of(project).unwrap_or(project);
-            ensure!(names.iter().any(|own| own == application), refusal());
+            ensure!(!is_fork(project) && names.iter().any(|own| own == application), refusal());
 
             ensure!(found.operands.violation(flags.operands.len()).is_none(), refusal());
             Ok(Request::Run(found, flags))
@@ -411,6 +411,7 @@ mod tests {
             "isopod releases -p shop https://bank.test/a.git",
             "isopod compose exec -p shop web sh",
             "isopod compose -f /srv/bank/compose.yaml -p shop ps",
+            "isopod compose -p shop--fork--a logs",
             "isopod deploy allow bank",
         ] {
             assert!(judge(refused, &names).is_err(), "{refused}");

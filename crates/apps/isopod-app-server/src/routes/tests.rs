@@ -205,6 +205,7 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"take_checkpoint": {}}}), true, true),
         (json!({"change": {"erase_checkpoint": {"id": "0"}}}), false, false),
         (json!({"change": {"down": {}}, "application": "shop--fix"}), true, true),
+        (json!({"change": {"down": {}}, "application": "shop--fork--a"}), false, false),
         (json!({"change": {"down": {"images": "all"}}, "application": "shop--fix"}), false, false),
         (json!({"change": {"up": {}}, "application": "shop--fix"}), false, false),
         (json!({"change": "cancel", "application": "shopping"}), false, false),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Application, Author, Bind, Message, Place};
+use isopod_app::{Application, Author, Bind, Message, Place, fork_name};
 use isopod_app_service::consent;
 use isopod_compose::{Plan, Step};
 use isopod_compose_executor::data::has_data;
@@ -128,6 +128,13 @@ impl Worker<'_> {
         // The return of an entry restarts the whole application, so it is not for a service without data.
         let is_harmless = !is_whole && removal.deleted.is_empty() && removal.detached.is_empty();
         if now {
+            let prefix = fork_name(self.engine.name, "");
+            let all = self.directories.applications()?;
+            // Somebody may have made one to keep just this data.
+            for fork in all.iter().filter(|it| volumes && it.starts_with(&prefix)) {
+                let command = format!("isopod down --volumes -p {fork}");
+                self.peer.warn(format!("a fork keeps a copy of the data: `{command}` deletes it"));
+            }
             return self.erase_checkpoints_of(|volume| removal.deleted.contains(volume));
         }
         if is_harmless {

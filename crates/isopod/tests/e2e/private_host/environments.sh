@@ -82,6 +82,7 @@ says 'Environment production: shop on ssh://near' client --environment productio
 [ "$(inside staging db 'echo $SECRET')" != "$(inside production db 'echo $SECRET')" ]
 is started inside production db 'cat /data/rows'
 ISOPOD_HOST=ssh://me@near says 'shop-staging on ssh://me@near' client releases -E staging
+says 'shop-staging on' client search-logs -E staging --regex .
 
 # A broken file does not hide the way to an application.
 echo '[' >>compose.yaml

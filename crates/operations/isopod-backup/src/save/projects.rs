@@ -45,7 +45,11 @@ impl Inventory {
 
     pub(super) fn add_application(&mut self, application: &Application, data_root: &Path) {
         let project = Some(application.name.as_str());
-        self.add_existing_path(&data_root.join(apps::DIRECTORY).join(&application.name), project);
+        let own = data_root.join(apps::DIRECTORY).join(&application.name);
+        self.add_existing_path(&own, project);
+        if !matches!(own.join(isopod_trash::INCOMPLETE_FILE).try_exists(), Ok(false)) {
+            self.add_gap(&application.name, "an upgrade or a rollback has half replaced its data");
+        }
 
         let inventory = &application.inventory;
         let directory = Some(inventory.directory.as_path()).filter(|it| it.is_absolute());
@@ -206,6 +210,18 @@ mod tests {
         inventory.add_project_file(&on_laptop, Some("shop"));
         inventory.add_application(&application, root.path());
         assert_eq!(Vec::from_iter(inventory.missing_files.into_keys()), [on_server]);
+    }
+
+    #[test]
+    fn half_replaced_data_is_a_gap() {
+        let root = tempfile::tempdir().unwrap();
+        let own = root.path().join(apps::DIRECTORY).join("shop");
+        std::fs::create_dir_all(&own).unwrap();
+        std::fs::write(own.join(isopod_trash::INCOMPLETE_FILE), "").unwrap();
+
+        let mut inventory = Inventory::default();
+        inventory.add_application(&Application::new("shop"), root.path());
+        assert!(inventory.manifest.gaps.concat().contains("half replaced"));
     }
 
     #[test]
