@@ -92,8 +92,7 @@ fn mounts(marker: &str) -> BTreeSet<String> {
 }
 
 fn cgroups(marker: &str) -> BTreeSet<PathBuf> {
-    // Deep enough for hierarchies, markers and the sub-groups of a container.
-    let walk = WalkDir::new("/sys/fs/cgroup").max_depth(7).into_iter();
+    let walk = WalkDir::new("/sys/fs/cgroup").into_iter();
     let groups = walk.filter_entry(|it| it.file_type().is_dir()).flatten().map(|it| it.into_path());
     groups.filter(|group| group.to_string_lossy().contains(marker)).collect()
 }

@@ -6,7 +6,8 @@ import re
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+import uuid
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -148,28 +149,23 @@ class Site:
     def await_cluster(self) -> None:
         patiently(lambda: shell("c", "isopod kubectl wait --for=condition=Ready node/a node/b node/c"))
 
-    def dashboard(self, server: str, command: str, flags: dict[str, str], operands: list[str], stdin: str) -> None:
-        """Runs a command through the API of a server's dashboard, which is started on first use."""
+    def dashboard(self, server: str, application: str, is_on_cluster: bool, change: Mapping[str, object]) -> None:
+        """Makes a change as the page of a server's dashboard does. That is started on first use."""
 
-        def post(route: str, key: str, body: str) -> str:
-            return run(
-                "on",
-                server,
-                "curl",
-                "-sS",
-                "--fail-with-body",
-                "-H",
-                f"Authorization: Bearer {key}",
-                "--json",
-                body,
-                f"http://127.0.0.1:7070/api/{route}",
-            )
+        def call(route: str, key: str, *flags: str) -> str:
+            curl = ["curl", "-sS", "--fail-with-body", "-H", f"Authorization: Bearer {key}", *flags]
+            return run("on", server, *curl, f"http://127.0.0.1:7070/api/{route}")
 
         with self.dashboard_start:
             if server not in self.dashboard_keys:
                 run("hosts", "service", server, "sh", "-c", "exec isopod dashboard --port 7070 >/run/link 2>&1")
                 patiently(lambda: shell(server, "grep http: /run/link"))
                 token = re.findall("[0-9a-f]{64}", shell(server, "cat /run/link"))[0]
-                self.dashboard_keys[server] = json.loads(post("login", token, "{}"))["key"]
-        request = {"command": command, "flags": flags, "operands": operands, "input": stdin}
-        post("command", self.dashboard_keys[server], json.dumps(request))
+                self.dashboard_keys[server] = json.loads(call("login", token, "--json", "{}"))["key"]
+        key = self.dashboard_keys[server]
+        operation = f"{'cluster' if is_on_cluster else 'engine'}/v1/operations/{uuid.uuid4()}"
+        request = {"application": application, "change": change, "scope": {"cluster": is_on_cluster}}
+        call(f"site/{operation}", key, "--request", "PUT", "--json", json.dumps(request))
+        events = call(f"site-stream/{operation}/events", key)
+        if '"verdict":{"problem":null' not in events:
+            raise Failure(f"the dashboard's {change} has failed:\n{events}")

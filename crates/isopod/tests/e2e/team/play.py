@@ -183,8 +183,13 @@ class Team:
         words = f"isopod {command} --project-name {self.name} {'--' + flag if flag else ''} {' '.join(operands)}"
         self._await_access()
         if self.actor == "Dashboard":
-            flags = {"project-name": self.name} | ({flag: "true"} if flag else {})
-            self.site.dashboard(self.server, command, flags, list(operands), stdin)
+            changes: dict[str, dict[str, object]] = {
+                "env set": {"set_variables": {"values": dict.fromkeys(operands, stdin)}},
+                "rollback": {"rollback": {"wait": True}},
+                "compose stop": {"stop": {"services": operands}},
+                "compose start": {"start": {"services": operands}},
+            }
+            self.site.dashboard(self.server, self.name, self.is_on_cluster, changes[command])
         elif self.actor == "LimitedKey":
             self._in_checkout(f"{self._ssh} {self._login} {words}", stdin)
         else:
