@@ -179,11 +179,6 @@ fn postgresql_is_upgraded_with_one_command_and_returns_with_another() {
 }
 
 #[test]
-fn a_bad_release_is_found_in_the_timeline_and_the_logs() {
-    run("timeline");
-}
-
-#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }
@@ -297,6 +292,12 @@ mod peers {
 }
 
 mod long {
+    /// It waits for several whole minutes of samples.
+    #[test]
+    fn a_bad_release_is_found_in_the_timeline_and_the_logs() {
+        super::run("timeline");
+    }
+
     /// Each host plays a few, so that it ends within a script's time.
     fn play_thirty_histories(runtime: &str) {
         for first in (0..30).step_by(5) {
