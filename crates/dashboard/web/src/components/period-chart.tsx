@@ -71,7 +71,7 @@ export function PeriodChart(props: PeriodChartProps) {
     };
   };
   const legend = series.map(({ name, color }) => (
-    <span key={name} class="legend" style={{ "--color": `var(--${color})` }}>
+    <span key={name} style={{ "--color": `var(--${color})` }}>
       {name}
     </span>
   ));
@@ -85,7 +85,7 @@ export function PeriodChart(props: PeriodChartProps) {
           data={[times, ...series.map(({ values }) => values)]}
         />
       </div>
-      <p class="legends">{legend}</p>
+      <p class="series-names">{legend}</p>
     </Card>
   );
 }
@@ -110,7 +110,9 @@ function drawMarks(chart: uPlot, marks: Mark[]): void {
   ctx.lineWidth = devicePixelRatio;
   ctx.textAlign = "right";
   ctx.textBaseline = "top";
-  for (const { time, label, color } of marks) {
+  // Of labels that would overlap, the latest is drawn.
+  let freeUntil = Number.POSITIVE_INFINITY;
+  for (const { time, label, color } of [...marks].reverse()) {
     const x = Math.min(chart.valToPos(time, "x", true), bbox.left + bbox.width);
     if (x < bbox.left) continue;
     ctx.strokeStyle = themeColor(color);
@@ -119,7 +121,9 @@ function drawMarks(chart: uPlot, marks: Mark[]): void {
     ctx.moveTo(x, bbox.top);
     ctx.lineTo(x, bbox.top + bbox.height);
     ctx.stroke();
+    if (x > freeUntil) continue;
     ctx.fillText(label, x - 4, bbox.top);
+    freeUntil = x - 4 - ctx.measureText(label).width;
   }
   ctx.restore();
 }

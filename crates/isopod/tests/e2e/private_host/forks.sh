@@ -159,7 +159,7 @@ volumes: {own: {}, lent: {name: lent}}
 YAML
 up
 [[ $(remote fork 2>&1) == *'goes without the data of the volume lent'* ]]
-[[ $(remote down --volumes --now --accept stop --accept delete:reader_own 2>&1) == *'a fork keeps a copy'* ]]
+[[ $(remote down --volumes --now --accept stop --accept delete:reader_own --accept delete:lent 2>&1) == *'a fork keeps a copy'* ]]
 cd ../shop || exit
 
 # Forks give way on a short disk, and `status` says what the checkpoints no longer cover.

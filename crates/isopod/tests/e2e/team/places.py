@@ -166,6 +166,8 @@ class Site:
         operation = f"{'cluster' if is_on_cluster else 'engine'}/v1/operations/{uuid.uuid4()}"
         request = {"application": application, "change": change, "scope": {"cluster": is_on_cluster}}
         call(f"site/{operation}", key, "--request", "PUT", "--json", json.dumps(request))
-        events = call(f"site-stream/{operation}/events", key)
-        if '"verdict":{"problem":null' not in events:
-            raise Failure(f"the dashboard's {change} has failed:\n{events}")
+        deadline = time.monotonic() + PATIENCE_S
+        while not (verdict := json.loads(call(f"site/{operation}", key))["verdict"]) and time.monotonic() < deadline:
+            time.sleep(0.2)
+        if not verdict or verdict["problem"]:
+            raise Failure(f"the dashboard's {change} has the verdict {verdict}")
