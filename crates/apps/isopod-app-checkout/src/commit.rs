@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
+use anyhow::Result;
 use isopod_app::Commit;
 use isopod_compose_files::is_placeholder;
 
-use crate::Upload;
+use crate::{Upload, git};
 
 /// The arguments of `git` whose output [`parse_commit`] reads.
 pub const COMMIT_QUERY: [&str; 4] = ["log", "-1", "--no-show-signature", "--format=%H%n%an%n%s"];
@@ -29,7 +29,7 @@ pub enum Provenance {
 const ANCESTORS_MAX: usize = 5000;
 const SHORT_ID_DIGITS: usize = 10;
 
-/// The place of a checkout's files in the history of their repository. Whatever Git cannot tell is empty.
+/// The place of a checkout's files in the history of their repository. That of a shallow clone has no commits.
 #[derive(Clone, Debug, Default)]
 pub struct Lineage {
     /// The ID of the first commit.
@@ -50,12 +50,11 @@ pub fn parse_commit(text: &str) -> Commit {
 
 impl Provenance {
     /// Returns the commit that has the files of a project's directory.
-    #[must_use]
-    pub fn commit(&self, directory: &Path) -> Option<Commit> {
+    fn commit(&self, directory: &Path) -> Result<Option<Commit>> {
         match self {
             Self::Checkout => checkout_commit(directory),
-            Self::Sent(commit) => commit.clone(),
-            Self::Uploaded(upload) => upload.commit.clone(),
+            Self::Sent(commit) => Ok(commit.clone()),
+            Self::Uploaded(upload) => Ok(upload.commit.clone()),
         }
     }
 
@@ -69,28 +68,27 @@ impl Provenance {
     }
 
     /// Returns that commit, and the place of the project's `files` in its history.
-    #[must_use]
-    pub fn trace(&self, directory: &Path, files: &[PathBuf]) -> (Option<Commit>, Lineage) {
-        let Some(commit) = self.commit(directory) else { return Default::default() };
-        let lineage = self.lineage(directory, files);
-        (Some(Commit { root: lineage.root.clone(), ..commit }), lineage)
+    pub fn trace(&self, directory: &Path, files: &[PathBuf]) -> Result<(Option<Commit>, Lineage)> {
+        let Some(commit) = self.commit(directory)? else { return Ok(Default::default()) };
+        let lineage = self.lineage(directory, files)?;
+        Ok((Some(Commit { root: lineage.root.clone(), ..commit }), lineage))
     }
 
-    fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
+    fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Result<Lineage> {
         match self {
             Self::Checkout => {}
-            Self::Sent(_) => return Lineage::default(),
-            Self::Uploaded(upload) => return upload.lineage.clone(),
+            Self::Sent(_) => return Ok(Lineage::default()),
+            Self::Uploaded(upload) => return Ok(upload.lineage.clone()),
         }
-        let lines = |words: &[&str]| git(directory, words).unwrap_or_default();
+        let lines = |words: &[&str]| git::ask(directory, words).map(Option::unwrap_or_default);
 
         let mut lineage = Lineage::default();
         // The history of a shallow clone, as CI makes them, ends anywhere.
-        if lines(&["rev-parse", "--is-shallow-repository"]).trim() == "false" {
+        if lines(&["rev-parse", "--is-shallow-repository"])?.trim() == "false" {
             let count = format!("--max-count={ANCESTORS_MAX}");
             let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
-            lineage.ancestors = lines(&["rev-list", &count, "HEAD"]).lines().map(short).collect();
-            let root = lines(&["rev-list", "--first-parent", "--max-parents=0", "HEAD"]);
+            lineage.ancestors = lines(&["rev-list", &count, "HEAD"])?.lines().map(short).collect();
+            let root = lines(&["rev-list", "--first-parent", "--max-parents=0", "HEAD"])?;
             root.trim().clone_into(&mut lineage.root);
         }
 
@@ -98,35 +96,34 @@ impl Provenance {
         let query = Vec::from_iter(
             ["--literal-pathspecs", "ls-files", "-z", "--others", "--"].into_iter().chain(inside),
         );
-        let untracked = lines(&query);
+        let untracked = lines(&query)?;
         let untracked = untracked.split_terminator('\0').map(|path| directory.join(path));
         lineage.untracked = untracked.filter(|path| files.contains(path)).collect();
-        lineage
+        Ok(lineage)
     }
 }
 
-/// Reports whether Git tracks files at a path of a checkout, apart from those that only keep a directory.
-#[must_use]
-pub fn has_tracked_files(directory: &Path, relative: &Path) -> bool {
-    let query = ["--literal-pathspecs", "ls-files", "-z", "--", &relative.to_string_lossy()];
-    let files = git(directory, &query).unwrap_or_default();
-    files
-        .split_terminator('\0')
-        .any(|file| !is_placeholder(file.rsplit('/').next().unwrap_or(file)))
+/// Reports whether Git tracks files at a path below a checkout's directory, apart from those that only
+/// keep a directory.
+pub fn has_tracked_files(directory: &Path, path: &Path) -> Result<bool> {
+    // Git refuses a path outside the repository.
+    if !isopod_compose::join_path(directory, path).starts_with(directory) {
+        return Ok(false);
+    }
+    let query = ["--literal-pathspecs", "ls-files", "-z", "--", &path.to_string_lossy()];
+    let files = git::ask(directory, &query)?.unwrap_or_default();
+    let mut names =
+        files.split_terminator('\0').map(|file| file.rsplit('/').next().unwrap_or(file));
+    Ok(!names.all(is_placeholder))
 }
 
-/// A commit is only a note, so any failure means that there is none.
-fn checkout_commit(directory: &Path) -> Option<Commit> {
-    let git = |words: &[&str]| git(directory, words);
+fn checkout_commit(directory: &Path) -> Result<Option<Commit>> {
     // An untracked project may lie in another repository, such as that of a home directory.
-    git(&["rev-parse", "--verify", "--quiet", "HEAD:./"])?;
-    let is_modified = !git(&["status", "--porcelain", "--untracked-files=no", "."])?.is_empty();
-    Some(Commit { is_modified, ..parse_commit(&git(&COMMIT_QUERY)?) })
-}
-
-pub(crate) fn git(directory: &Path, words: &[&str]) -> Option<String> {
-    let mut command = Command::new("git");
-    command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);
-    let output = command.current_dir(directory).stdin(Stdio::null()).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    if git::ask(directory, &["rev-parse", "--verify", "--quiet", "HEAD:./"])?.is_none() {
+        return Ok(None);
+    }
+    let changes = git::ask(directory, &["status", "--porcelain", "--untracked-files=no", "."])?;
+    let is_modified = changes.is_some_and(|lines| !lines.is_empty());
+    let commit = git::ask(directory, &COMMIT_QUERY)?;
+    Ok(commit.map(|text| Commit { is_modified, ..parse_commit(&text) }))
 }

@@ -12,7 +12,7 @@ use isopod_app_api::upload::{Entry, FILE_BYTES_MAX};
 use isopod_base::Digest;
 use isopod_compose::join_path;
 
-use crate::commit::git;
+use crate::git;
 
 const EXECUTABLE_MODE: &str = "100755";
 const LINK_MODE: &str = "120000";
@@ -34,22 +34,23 @@ struct Tracked {
 
 impl Conversions {
     /// Asks the repository that a directory lies in. Without one there are none.
-    pub(crate) fn of(directory: &Path) -> Self {
+    pub(crate) fn of(directory: &Path) -> Result<Self> {
         let query = ["config", "--get-regexp", "^core.(autocrlf|eol|filemode|symlinks)$"];
-        let settings = git(directory, &query).unwrap_or_default();
+        let settings = git::ask(directory, &query)?.unwrap_or_default();
         let has = |setting: &str| settings.lines().any(|line| line.eq_ignore_ascii_case(setting));
 
         let lacks_modes = cfg!(windows) || has("core.filemode false");
         // Listing the line endings reads every file of the repository.
         let may_differ = lacks_modes
             || ["core.autocrlf true", "core.eol crlf", "core.symlinks false"].into_iter().any(has);
-        let listing = may_differ.then(|| git(directory, &["ls-files", "-z", "-s", "--eol", ":/"]));
-        let listing = listing.flatten().unwrap_or_default();
+        let query = ["ls-files", "-z", "-s", "--eol", ":/"];
+        let listing = if may_differ { git::ask(directory, &query)? } else { None };
+        let listing = listing.unwrap_or_default();
 
         let entries = listing.split_terminator('\0').filter_map(parse_index_line);
         let tracked =
             entries.map(|(path, tracked)| (join_path(directory, path), tracked)).collect();
-        Self { lacks_modes, tracked }
+        Ok(Self { lacks_modes, tracked })
     }
 
     /// Returns a path's entry in a manifest, and the size of its content.

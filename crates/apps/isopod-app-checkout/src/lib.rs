@@ -10,6 +10,7 @@
 
 mod commit;
 mod content;
+mod git;
 mod inputs;
 mod parcel;
 mod promotion;

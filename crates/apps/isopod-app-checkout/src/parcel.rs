@@ -11,10 +11,9 @@ use isopod_compose_files::{
     Disk, Error, Location, ProjectLookup, find_in, find_project, is_private, keep_mentioned,
 };
 
-use crate::commit::git;
 use crate::content::{Conversions, not_utf8};
 use crate::inputs::{Inputs, environment_files, optional_files, written_paths};
-use crate::{Provenance, has_tracked_files};
+use crate::{Provenance, git, has_tracked_files};
 
 /// The value of a stored variable while a client looks for paths. It is valid as a number too.
 const STAND_IN: &str = "1";
@@ -121,7 +120,7 @@ impl Parcel {
         inputs.add_directory(&project.directory)?;
         inputs.add_directory(&location.start_directory)?;
 
-        let boundary = boundary_of(&project.directory);
+        let boundary = boundary_of(&project.directory)?;
         check_boundary(&inputs, &boundary, &named)?;
 
         let working_directory = match location.working_directory.starts_with(&boundary) {
@@ -149,7 +148,7 @@ impl Parcel {
             variables: loaded.variables(),
         };
         let origin = origin_of(loaded, &inputs, &top)?;
-        Self::read(&inputs, &top, Conversions::of(&project.directory), choice, origin)
+        Self::read(&inputs, &top, Conversions::of(&project.directory)?, choice, origin)
     }
 
     /// Returns the manifest or a file by its digest.
@@ -208,15 +207,18 @@ fn origin_of(loaded: &Loaded, inputs: &Inputs, top: &Top) -> Result<Origin> {
     let project = &loaded.project;
     let directory = &project.directory;
     let read = Vec::from_iter(loaded.texts.keys().cloned().chain(environment_files(project)));
-    let (commit, lineage) = Provenance::Checkout.trace(directory, &read);
+    let (commit, lineage) = Provenance::Checkout.trace(directory, &read)?;
 
     let written = written_paths(project);
-    let is_tracked = |path: &&PathBuf| commit.is_some() && has_tracked_files(directory, path);
+    let mut tracked = Vec::new();
+    for path in written.iter().filter(|_| commit.is_some()) {
+        tracked.extend(has_tracked_files(directory, path)?.then_some(path));
+    }
     Ok(Origin {
         checkout: directory.display().to_string(),
         untracked: top.names(&lineage.untracked)?,
         ignored: top.names(inputs.paths.keys().filter(|path| is_private(path)))?,
-        tracked_mounts: top.names(written.iter().filter(is_tracked))?,
+        tracked_mounts: top.names(tracked)?,
         file_mounts: top.names(written.iter().filter(|path| path.is_file()))?,
         ancestors: lineage.ancestors,
         commit,
@@ -250,9 +252,9 @@ fn check_boundary(inputs: &Inputs, boundary: &Path, named: &[PathBuf]) -> Result
 
 /// Returns the directory outside which a compose file cannot make a client send a file: the
 /// repository, or else the directory above the project.
-fn boundary_of(directory: &Path) -> PathBuf {
-    let way_up = git(directory, &["rev-parse", "--show-cdup"]);
-    join_path(directory, way_up.as_deref().map_or("..", str::trim_end))
+fn boundary_of(directory: &Path) -> Result<PathBuf> {
+    let way_up = git::ask(directory, &["rev-parse", "--show-cdup"])?;
+    Ok(join_path(directory, way_up.as_deref().map_or("..", str::trim_end)))
 }
 
 impl Top {

@@ -153,3 +153,21 @@ fn a_project_that_leaves_its_files_to_the_server_is_refused() {
     let refusal = pack(&home.path().join("shop")).err().unwrap().to_string();
     assert!(refusal.contains("ISOPOD_REMOTE_FILES is set"), "{refusal}");
 }
+
+#[test]
+fn a_repository_that_git_refuses_is_no_folder_without_one() {
+    let project = "echo 'services: {web: {image: demo}}' >compose.yaml";
+    let commit_of = |script: &str| {
+        let home = checkout(&format!("{project}; {script}"));
+        pack(&home.path().join("shop")).map(|parcel| parcel.origin.commit.is_some())
+    };
+
+    assert!(commit_of("commit").unwrap());
+    for without_commit in ["true", "rm -r .git", "rm -r .git; echo 'gitdir: /gone' >.git"] {
+        assert!(!commit_of(without_commit).unwrap(), "{without_commit}");
+    }
+    for damage in ["echo '[' >>.git/config", "echo torn >.git/index"] {
+        let error = commit_of(&format!("commit; {damage}")).unwrap_err();
+        assert!(format!("{error:#}").contains("Git cannot read the repository"), "{error:#}");
+    }
+}

@@ -59,16 +59,16 @@ impl<'a> Draft<'a> {
 
         let is_sent = origin.is_some_and(|it| is_remote || matches!(it, Origin::Sent(_)));
         let traced = origin.map(|it| it.provenance().trace(&project.directory, &loaded.files));
-        let (commit, lineage) = traced.unwrap_or_default();
+        let (commit, lineage) = traced.transpose()?.unwrap_or_default();
         let directory = &project.directory;
         let unsent = match origin {
             Some(Origin::Uploaded(Uploaded { upload, .. })) => {
                 writable_mounts(loaded, |relative| {
-                    upload.tracked_mounts.contains(&directory.join(relative))
-                })
+                    Ok(upload.tracked_mounts.contains(&directory.join(relative)))
+                })?
             }
             Some(Origin::Checkout) if is_remote && commit.is_some() => {
-                writable_mounts(loaded, |relative| has_tracked_files(directory, relative))
+                writable_mounts(loaded, |relative| has_tracked_files(directory, relative))?
             }
             Some(Origin::Checkout | Origin::Sent(_)) | None => BTreeSet::new(),
         };
@@ -187,9 +187,9 @@ impl<'a> Draft<'a> {
         }
         if let Some(upload) = upload {
             let is_file = |relative: &Path| {
-                upload.file_mounts.contains(&loaded.project.directory.join(relative))
+                Ok(upload.file_mounts.contains(&loaded.project.directory.join(relative)))
             };
-            submission.bound_files.extend(writable_mounts(loaded, is_file));
+            submission.bound_files.extend(writable_mounts(loaded, is_file)?);
             submission.inventory.is_remote = true;
         }
         Ok(submission)
@@ -199,18 +199,20 @@ impl<'a> Draft<'a> {
 /// Returns the server's paths for the writable bind mounts whose path in the project `is_chosen`.
 fn writable_mounts(
     Loaded { project, source, .. }: &Loaded,
-    is_chosen: impl Fn(&Path) -> bool,
-) -> BTreeSet<PathBuf> {
+    is_chosen: impl Fn(&Path) -> Result<bool>,
+) -> Result<BTreeSet<PathBuf>> {
     let data = source.data.iter().map(|(relative, location)| (relative.as_path(), location));
     let locations = Vec::from_iter(data.chain([(Path::new("."), &project.directory)]));
 
     let binds = data::binds(project).into_iter().filter(|bind| bind.is_writable);
-    let mut paths = BTreeSet::from_iter(binds.map(|bind| bind.source));
-    paths.retain(|path| {
-        let mut own = locations.iter().filter(|(_, location)| *location == path);
-        own.any(|(relative, _)| is_chosen(relative))
-    });
-    paths
+    let written = BTreeSet::from_iter(binds.map(|bind| bind.source));
+    let mut paths = BTreeSet::new();
+    for (relative, location) in locations {
+        if written.contains(location) && is_chosen(relative)? {
+            paths.insert(location.clone());
+        }
+    }
+    Ok(paths)
 }
 
 /// Replaces the paths of seccomp profiles by their content, for a server that lacks the files.

@@ -24,8 +24,8 @@ use crate::Address;
 
 const VERSION: u32 = 1;
 const LINE_MAX_BYTES: u64 = 1 << 20;
-/// A server with Docker, or with an isopod that lacks the command, ends without a reply.
-const SCRIPT: &str = "exec isopod kube-project dial 2>/dev/null";
+/// A server with Docker, or with an isopod that lacks the cluster, says so. Only a failure ends without a reply.
+const SCRIPT: &str = r#"isopod server --help >/dev/null 2>&1 || exec echo '"Absent"'; exec isopod kube-project dial 2>/dev/null"#;
 
 type Stream = BufReader<Box<dyn Transport>>;
 
@@ -83,8 +83,7 @@ pub(super) async fn open(
     let access = match dial(host, &request).await?.0 {
         Some(Reply::Described(access)) => access,
         Some(Reply::Failed(cause)) => bail!("on {host}: {cause}"),
-        // A server with Docker or an older isopod has no cluster, and ssh reports a failed login.
-        _ if policy == Policy::OwnOnly => return Ok(None),
+        Some(Reply::Absent) if policy == Policy::OwnOnly => return Ok(None),
         _ => bail!("{host} did not answer: check that ssh logs in, and that its isopod is current"),
     };
 

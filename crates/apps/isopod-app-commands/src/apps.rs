@@ -5,11 +5,11 @@ use isopod_app::Place;
 use isopod_app_api::{AppList, AppSummary};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_duration;
-use isopod_command::output::{ago, ellipsis, print_json};
+use isopod_command::output::{ago, ellipsis, print_json, wants_json};
 use isopod_command::{Operands, Parsed};
 
 use crate::console::{print_table, warn};
-use crate::flags::{CLUSTER, HOST, OUTPUT, wants_json};
+use crate::flags::{CLUSTER, HOST, OUTPUT};
 use crate::releases::describe_commit;
 use crate::{Backend, Description};
 

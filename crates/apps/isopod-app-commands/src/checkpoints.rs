@@ -5,11 +5,11 @@ use isopod_app::{Checkpoint, CheckpointReason};
 use isopod_app_api::{Change, CheckpointId, CheckpointList, TakeCheckpoint};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_size;
-use isopod_command::output::{ago, print_json, sanitize};
+use isopod_command::output::{ago, print_json, sanitize, wants_json};
 use isopod_command::{Flag, Operands, boolean, text};
 
 use crate::console::{print_table, warn};
-use crate::flags::{CLUSTER_WITH_SHORT_FORMS, PROJECT_WITH_SHORT_FORMS, wants_json};
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, PROJECT_WITH_SHORT_FORMS};
 use crate::releases::no_release;
 use crate::{Backend, Description, Site};
 

@@ -218,15 +218,6 @@ pub fn wait_timeout_s(flags: &Parsed) -> Option<u64> {
     flags.int("wait-timeout").filter(|seconds| *seconds > 0).map(i64::unsigned_abs)
 }
 
-/// Reports whether `--output` or `--format` asks for JSON.
-pub fn wants_json(flags: &Parsed) -> Result<bool> {
-    match flags.get("output").or(flags.get("format")) {
-        None | Some("table") => Ok(false),
-        Some("json") => Ok(true),
-        Some(other) => bail!("invalid format {other:?}: expected table or json"),
-    }
-}
-
 /// Returns the value of a flag that counts something.
 pub(crate) fn count<T: std::str::FromStr>(flags: &Parsed, name: &str) -> Result<Option<T>> {
     let parse =

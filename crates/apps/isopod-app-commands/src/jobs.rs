@@ -6,12 +6,12 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, RunJob};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_duration;
-use isopod_command::output::{ago, print_json, sanitize};
+use isopod_command::output::{ago, print_json, sanitize, wants_json};
 use isopod_command::{Flag, Operands, boolean};
 use isopod_compose::jobs::{Job, Outcome, Run};
 
 use crate::console::print_table;
-use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, wants_json};
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS};
 use crate::{Backend, Description, Site};
 
 static RUN_FLAGS: &[Flag] = &[boolean("detach", 'd', "Do not wait for the end of the run")];

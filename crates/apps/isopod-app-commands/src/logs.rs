@@ -4,11 +4,11 @@ use std::io::Write;
 
 use anyhow::{Context, Result};
 use isopod_app_api::timeline::{LogLine, LogQuery};
-use isopod_command::output::{print_json, sanitize, stdout};
+use isopod_command::output::{print_json, sanitize, stdout, wants_json};
 use isopod_command::{Flag, Operands, boolean, text, typed};
 
 use crate::console::warn;
-use crate::flags::{CLUSTER, OUTPUT, PROJECT_WITH_SHORT_NAME, count, wants_json};
+use crate::flags::{CLUSTER, OUTPUT, PROJECT_WITH_SHORT_NAME, count};
 use crate::times::of_flag;
 use crate::{Backend, Description, Site};
 

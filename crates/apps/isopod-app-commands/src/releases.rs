@@ -6,11 +6,11 @@ use anyhow::{Context, Result, ensure};
 use isopod_app::{Commit, Origin, Outcome, Release};
 use isopod_app_api::App;
 use isopod_base::times::Timestamp;
-use isopod_command::output::{ago, ellipsis, print_json, stdout};
+use isopod_command::output::{ago, ellipsis, print_json, stdout, wants_json};
 use isopod_command::{Flag, Operands, text, typed};
 
 use crate::console::print_table;
-use crate::flags::{CLUSTER_WITH_SHORT_FORMS, PROJECT_WITH_SHORT_FORMS, wants_json};
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, PROJECT_WITH_SHORT_FORMS};
 use crate::{Backend, Description, Site};
 
 const NOTE_WIDTH: usize = 100;

@@ -7,11 +7,11 @@ use isopod_app_api::timeline::{
     Comparison, ComparisonQuery, Timeline, TimelineEvent, TimelineQuery,
 };
 use isopod_base::units::human_size;
-use isopod_command::output::{ellipsis, print_json, sanitize, stdout};
+use isopod_command::output::{ellipsis, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Flag, Operands, Parsed, text, typed};
 
 use crate::console::{print_table, warn};
-use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, count, wants_json};
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, count};
 use crate::times::{of_flag, to_minute, to_second};
 use crate::{Backend, Description, Site};
 

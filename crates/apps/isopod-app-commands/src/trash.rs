@@ -4,11 +4,11 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, TrashEntry, TrashId, TrashList};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_duration;
-use isopod_command::output::{ago, print_json};
+use isopod_command::output::{ago, print_json, wants_json};
 use isopod_command::{Operands, Parsed};
 
 use crate::console::{print_table, warn};
-use crate::flags::{ACCEPT, CLUSTER_WITH_SHORT_FORMS, HOST, OUTPUT, wants_json};
+use crate::flags::{ACCEPT, CLUSTER_WITH_SHORT_FORMS, HOST, OUTPUT};
 use crate::{Backend, Description, Site};
 
 /// `trash ls`

@@ -7,14 +7,12 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_api::{SetVariables, VariableSummary, is_variable_name as is_name};
 use isopod_base::text;
 use isopod_base::times::Timestamp;
-use isopod_command::output::{ago, print_json};
+use isopod_command::output::{ago, print_json, wants_json};
 use isopod_command::{Flag, Operands, Parsed, boolean};
 use isopod_compose_files::find_project;
 
 use crate::console::print_table;
-use crate::flags::{
-    CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, lookup, wants_json,
-};
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, lookup};
 use crate::{Backend, Description, Site, env_file};
 
 const INPUT_BYTES_MAX: u64 = 1 << 20;

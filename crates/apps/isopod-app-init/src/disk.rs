@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -32,14 +32,6 @@ impl isopod_compose::Source for Overlay {
 
     fn variables(&self) -> BTreeMap<String, String> {
         self.variables.clone()
-    }
-}
-
-/// Returns the text of a file, if that exists.
-pub(crate) fn read(path: &Path) -> Result<Option<String>> {
-    match isopod_base::text::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).with_context(|| format!("cannot read {}", path.display())),
     }
 }
 

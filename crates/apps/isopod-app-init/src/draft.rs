@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files::read_text;
 use isopod_command::Parsed;
 use isopod_compose::FILE_NAMES;
 
-use crate::disk::read;
 use crate::edit::Edited;
 use crate::merge::merge;
 
@@ -41,7 +41,7 @@ impl Draft {
             "COMPOSE_FILE would hide {}: take it out of your shell or .env, and name its files with -f",
             path.display()
         );
-        let before = read(&path)?;
+        let before = read_text(&path)?;
         if before.is_none() && named.is_empty() {
             check_no_outer_project(&path)?;
         }
@@ -122,13 +122,13 @@ fn has_file_variable(directory: &Path) -> Result<bool> {
     };
     // A directory of this name is usually Python's virtual environment.
     let path = directory.join(".env");
-    let text = if path.is_file() { read(&path)?.unwrap_or_default() } else { String::new() };
+    let text = if path.is_file() { read_text(&path)?.unwrap_or_default() } else { String::new() };
     Ok(std::env::var_os(NAME).is_some() || text.lines().any(sets_it))
 }
 
 /// Reads a file that the user has named, and checks its syntax while the lines are still its own.
 fn read_named(path: &Path) -> Result<String> {
-    let text = read(path)?.with_context(|| format!("{} does not exist", path.display()))?;
+    let text = read_text(path)?.with_context(|| format!("{} does not exist", path.display()))?;
     isopod_yaml::from_str::<serde_json::Value>(&text)
         .with_context(|| path.display().to_string())?;
     Ok(text)

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files;
 use isopod_compose::{ComposeError, FILE_NAMES, LoadOptions, Project, normalize_name};
 
 use crate::advice::{Advice, File, Front};
@@ -63,7 +64,7 @@ impl Proposal {
         let Conversion { project, host_access, required } = conversion;
         if project.others.contains_key(SECRETS_FILE) {
             let path = self.draft.directory().join(".gitignore");
-            let mut text = disk::read(&path)?.unwrap_or_default();
+            let mut text = files::read_text(&path)?.unwrap_or_default();
             text += if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
             self.add_file(path, format!("{text}{SECRETS_FILE}\n"), "keep the secrets out of Git");
             self.preparations.push(format!("{STORE} --password <{SECRETS_FILE}"));

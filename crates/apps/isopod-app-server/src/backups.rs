@@ -6,11 +6,11 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use isopod_app::RESTORES_DIRECTORY;
 use isopod_app_api::{Caller, Request};
 use isopod_backup::service::{Backups, Progress};
-use isopod_base::files;
+use isopod_base::{files, stored};
 use serde::{Deserialize, Serialize};
 
 use crate::Machine;
@@ -99,13 +99,7 @@ impl Journal {
     }
 
     fn read(path: &Path) -> Result<Option<Self>> {
-        let context = || format!("cannot read {}", path.display());
-        let journal: Self = match std::fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            bytes => serde_json::from_slice(&bytes.with_context(context)?).with_context(context)?,
-        };
-        ensure!(journal.version <= VERSION, "{}: a newer isopod has written it", context());
-        Ok(Some(journal))
+        Ok(stored::read(path, VERSION)?)
     }
 }
 

@@ -7,6 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use isopod_base::{stored, files};
 use isopod_app::Author;
 use isopod_app_api::{Caller, Code, Problem, Request};
 use serde::{Deserialize, Serialize};
@@ -78,15 +79,7 @@ impl Stored {
 
     /// Returns the header, if the operation exists.
     pub(crate) fn header(&self) -> io::Result<Option<Header>> {
-        let bytes = match fs::read(self.path.join(HEADER_FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            read => read?,
-        };
-        let header: Header = serde_json::from_slice(&bytes)?;
-        if header.version > VERSION {
-            return Err(io::Error::other("a newer isopod has stored it"));
-        }
-        Ok(Some(header))
+        Ok(stored::read(&self.path.join(HEADER_FILE), VERSION)?)
     }
 
     pub(crate) fn request(&self) -> io::Result<Request> {
@@ -102,10 +95,7 @@ impl Stored {
 
     /// Lets later operations begin.
     pub(crate) fn end(&self) -> io::Result<()> {
-        match fs::remove_file(self.path.join(REQUEST_FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        Ok(files::remove(&self.path.join(REQUEST_FILE))?)
     }
 
     pub(crate) fn cancel(&self) -> io::Result<()> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use isopod_base::files;
 use anyhow::{Context, Result, bail};
 use isopod_app::{OPERATIONS_DIRECTORY, PUBLIC_SOCKET, SITE_SOCKET};
 use isopod_daemon::log;
@@ -98,10 +99,7 @@ async fn serve(machine: Machine) -> Result<()> {
 }
 
 fn listen(socket: &str) -> Result<UnixListener> {
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        removed => removed.context("cannot remove the old socket")?,
-    }
+    files::remove(socket.as_ref())?;
     UnixListener::bind(socket).context("cannot listen")
 }
 

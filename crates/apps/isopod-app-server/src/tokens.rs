@@ -2,16 +2,15 @@
 //!
 //! A secret has 256 random bits, so a plain hash protects it, and guessing needs no rate limit.
 
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use isopod_app_api::{Caller, Code, NewToken, Problem, Role, Token};
 use isopod_base::times::Timestamp;
-use isopod_base::{Digest, files, lock};
+use isopod_base::{Digest, lock, stored};
 use serde::{Deserialize, Serialize};
 
 use crate::changes::check_name;
@@ -37,7 +36,6 @@ pub(crate) struct Tokens {
 
 #[derive(Default, Serialize, Deserialize)]
 struct File {
-    version: u32,
     tokens: Vec<Entry>,
 }
 
@@ -122,13 +120,7 @@ impl Tokens {
     }
 
     fn read(&self) -> Result<File> {
-        let context = || format!("cannot read {}", self.path().display());
-        let file: File = match std::fs::read(self.path()) {
-            Err(error) if error.kind() == ErrorKind::NotFound => File::default(),
-            bytes => serde_json::from_slice(&bytes.with_context(context)?).with_context(context)?,
-        };
-        ensure!(file.version <= VERSION, "{}: a newer isopod has written it", context());
-        Ok(file)
+        Ok(stored::read(&self.path(), VERSION)?.unwrap_or_default())
     }
 
     fn change(&self, edit: impl FnOnce(&mut Vec<Entry>) -> Result<()>) -> Result<()> {
@@ -137,8 +129,7 @@ impl Tokens {
         edit(&mut tokens)?;
 
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-        let bytes = serde_json::to_vec(&File { version: VERSION, tokens })?;
-        Ok(files::replace(&self.path(), &bytes, 0o600)?)
+        Ok(stored::write(&self.path(), &File { tokens }, VERSION)?)
     }
 }
 

@@ -87,10 +87,9 @@ impl PublicKey {
     #[must_use]
     pub fn fingerprint(&self) -> String {
         let digest = Digest::sha256(&STANDARD.decode(self.blob()).expect("it was checked"));
-        let pairs = digest.hex().as_bytes().chunks(2);
         let bytes =
-            pairs.filter_map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-        format!("SHA256:{}", STANDARD_NO_PAD.encode(Vec::from_iter(bytes)))
+            isopod_base::hex::decode(digest.hex()).expect("a digest has hexadecimal digits");
+        format!("SHA256:{}", STANDARD_NO_PAD.encode(bytes))
     }
 }
 

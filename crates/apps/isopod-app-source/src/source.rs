@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use isopod_app::{Application, Commit, Origin};
-use isopod_base::{files, user_places};
+use isopod_base::{files, stored, user_places};
 use isopod_compose::normalize_name;
 use serde::{Deserialize, Serialize};
 
@@ -112,15 +112,9 @@ impl Pushes {
 impl State {
     fn read(home: &Path) -> Result<Self> {
         let path = home.join("state.json");
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Ok(Self { version: FORMAT, ..Self::default() });
-            }
-            read => read.with_context(|| format!("read {}", path.display()))?,
+        let Some(mut state) = stored::read::<Self>(&path, FORMAT)? else {
+            return Ok(Self { version: FORMAT, ..Self::default() });
         };
-        let mut state: Self = serde_json::from_slice(&bytes)
-            .with_context(|| format!("{} is damaged", path.display()))?;
-        ensure!(state.version <= FORMAT, "{} was written by a newer isopod", path.display());
 
         // An earlier isopod did not record the time, so the file's modification time stands in.
         if state.pushes.time_s == 0 && state.pushes.last.is_some() {

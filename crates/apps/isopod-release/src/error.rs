@@ -26,7 +26,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] isopod_app_service::Error),
     #[error("{} is damaged: restore it from a backup, or delete its directory to forget the application's history", path.display())]
-    Damaged { path: PathBuf, source: serde_json::Error },
+    Damaged { path: PathBuf, source: isopod_base::stored::FormatError },
     #[error("{} was written by a newer isopod: upgrade this one", path.display())]
     Newer { path: PathBuf },
     #[error("the server does not understand the request: upgrade its isopod")]

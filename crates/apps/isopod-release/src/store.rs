@@ -11,6 +11,7 @@ use isopod_app::{
     PendingVariables, Place, RECORD_FILE, Source, VARIABLES_FILE, VERSION, Variables,
 };
 use isopod_base::files::{self, FileError};
+use isopod_base::stored::{self, FormatError};
 use isopod_base::times::Timestamp;
 use isopod_compose_executor::Model;
 use isopod_trash::INCOMPLETE_FILE;
@@ -427,20 +428,11 @@ fn read_versioned<T: DeserializeOwned>(path: &Path) -> Result<T> {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
-    #[derive(Deserialize)]
-    struct Header {
-        version: u32,
-    }
-
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        bytes => bytes.map_err(FileError::at("read", path))?,
-    };
-    let damaged = |source| Error::Damaged { path: path.to_owned(), source };
-    if serde_json::from_slice::<Header>(&bytes).map_err(damaged)?.version > VERSION {
-        return Err(Error::Newer { path: path.to_owned() });
-    }
-    serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+    let Some(bytes) = files::read(path)? else { return Ok(None) };
+    stored::decode(&bytes, VERSION).map(Some).map_err(|source| match source {
+        FormatError::Newer => Error::Newer { path: path.to_owned() },
+        FormatError::Damaged { .. } => Error::Damaged { path: path.to_owned(), source },
+    })
 }
 
 #[cfg(test)]

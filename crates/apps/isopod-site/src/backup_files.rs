@@ -7,10 +7,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::Digest;
+use isopod_base::files::read_text;
 use isopod_environment_file::{Content, Entry, parse};
 use serde_json::Value;
 
-use crate::document::{read_text, write_text};
+use crate::document::write_text;
 use crate::record::{Access, Backups, is_credential};
 
 const SETTINGS: &str = "backup.yaml";

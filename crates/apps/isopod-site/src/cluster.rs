@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use isopod_base::files;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::{Client, Config, Error, Key, Query, Resource};
 use isopod_kube_types::core::{Node, Secret};
@@ -59,7 +60,7 @@ impl Cluster {
 
     /// Returns the name of this machine's node, which outlasts a change of the host name.
     pub(crate) fn own_name(&self) -> Result<String> {
-        let identity = document::read_text(&self.directory.join("agent/identity.json"))?;
+        let identity = files::read_text(&self.directory.join("agent/identity.json"))?;
         let identity = identity.map(|text| serde_json::from_str::<Identity>(&text)).transpose()?;
         Ok(identity.map_or_else(crate::host_name, |it| it.name))
     }

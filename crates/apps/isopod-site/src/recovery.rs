@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
+use isopod_base::files;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
@@ -100,9 +101,6 @@ pub(crate) fn conclude(cluster: Option<&Cluster>) -> Result<()> {
 }
 
 /// Removes the journal, if there is one.
-pub(crate) fn discard() -> std::io::Result<()> {
-    match std::fs::remove_file(path()) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+pub(crate) fn discard() -> Result<()> {
+    Ok(files::remove(&path())?)
 }

@@ -213,7 +213,7 @@ fn activate(release: &Path) -> Result<()> {
 /// Fails unless the engine runs the installed program.
 fn check_engine() -> Result<()> {
     // The link of a process whose file has been replaced ends in " (deleted)".
-    let pid = document::read_text(Path::new(ENGINE_PID))?.unwrap_or_default();
+    let pid = files::read_text(Path::new(ENGINE_PID))?.unwrap_or_default();
     let program =
         fs::read_link(format!("/proc/{}/exe", pid.trim())).context("cannot find the engine")?;
     ensure!(program == Path::new(PROGRAM), "the engine still runs {}", program.display());
@@ -266,7 +266,7 @@ fn previous() -> PathBuf {
 fn save_installed(is_wanted: fn(&Item) -> bool) -> Result<()> {
     let stage = &stage()?;
     let successor = Digest::sha256(&fs::read(stage.join("bin/isopod"))?).to_string();
-    if document::read_text(&previous().join(SUCCESSOR))?.as_ref() == Some(&successor) {
+    if files::read_text(&previous().join(SUCCESSOR))?.as_ref() == Some(&successor) {
         return Ok(());
     }
 

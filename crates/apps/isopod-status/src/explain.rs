@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
 use isopod_client::Client;
 use isopod_client::api::apps::{Application, Listing, Lookup};
-use isopod_command::output::{print_json, sanitize, stderr, stdout};
+use isopod_command::output::{print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
 use isopod_compose::jobs::Job;
 use isopod_diagnosis::{Cause, Report};
@@ -21,7 +21,7 @@ use crate::monitor::SiteProbe;
 use crate::status::Fault;
 use crate::{
     Action, FLAGS, applications, block_on, cluster, comparison, containers, engine, machine,
-    missing, outlook, sites, url, wants_json,
+    missing, outlook, sites, url,
 };
 
 const AT_FLAGS: &[Flag] =

@@ -40,9 +40,9 @@ mod url;
 use std::ffi::OsString;
 use std::io::Write;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use isopod_command::output::{is_broken_pipe, stderr};
-use isopod_command::{Command, Flag, Parsed, Program, Request, text};
+use isopod_command::{Command, Flag, Program, Request, text};
 
 pub use containers::health::health;
 pub use explain::names_containers;
@@ -88,12 +88,4 @@ fn words(arguments: &[OsString]) -> Vec<String> {
 
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
-}
-
-fn wants_json(flags: &Parsed) -> Result<bool> {
-    match flags.get("output") {
-        None => Ok(false),
-        Some("json") => Ok(true),
-        Some(other) => bail!("invalid output {other:?}: expected json"),
-    }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
-use isopod_command::output::{print_json, sanitize, stdout};
+use isopod_command::output::{print_json, sanitize, stdout, wants_json};
 use isopod_command::{Flag, Parsed, boolean, list};
 use isopod_diagnosis::Certificate;
 use isopod_yaml::lenient::items;
@@ -16,9 +16,7 @@ use serde_json::Value;
 use crate::connection::Connection;
 use crate::monitor::{SiteProbe, healthy_note, remote_name};
 use crate::processes::Process;
-use crate::{
-    Action, FLAGS, alerts, block_on, cluster, engine, outlook, parts, supervisors, wants_json,
-};
+use crate::{Action, FLAGS, alerts, block_on, cluster, engine, outlook, parts, supervisors};
 
 /// The lines below a part that the screen shows. JSON has all.
 const NOTES_MAX: usize = 6;

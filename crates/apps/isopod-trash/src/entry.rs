@@ -146,10 +146,7 @@ impl Entry {
 
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         let path = directory.join(ENTRY_FILE);
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            bytes => bytes.map_err(FileError::at("read", &path))?,
-        };
+        let Some(bytes) = files::read(&path)? else { return Ok(None) };
         match serde_json::from_slice::<Self>(&bytes) {
             Ok(it) if it.version == VERSION && Timestamp::parse(&it.author.time).is_ok() => {
                 Ok(Some(it))

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use futures_util::{StreamExt, stream};
 use http::Method;
 use isopod_app_cluster::BlockedIngress;
-use isopod_command::output::sanitize;
+use isopod_command::output::{sanitize, wants_json};
 use isopod_command::{Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
@@ -44,11 +44,7 @@ pub(crate) static COMMAND: Action = Action {
 };
 
 fn run(flags: &Parsed) -> Result<()> {
-    let as_json = match flags.get("output") {
-        None | Some("table") => false,
-        Some("json") => true,
-        Some(other) => bail!("invalid output {other:?}: expected json or table"),
-    };
+    let as_json = wants_json(flags)?;
     let config = Config::load(flags.get("kubeconfig").map(AsRef::as_ref), flags.get("context"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let Findings { nodes, paths, mut problems } = runtime.block_on(examine(&config))?;

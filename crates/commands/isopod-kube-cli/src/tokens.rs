@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 use http::Method;
-use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Flag, Group, Operands, Parsed, text, typed};
 use isopod_kube_client::Object;
 use isopod_kube_join::{NewToken, Role, Token};
@@ -74,7 +74,7 @@ fn create(flags: &Parsed) -> Result<()> {
         (true, ..0) => bail!("--ttl must not be negative"),
         (true, ns) => u32::try_from(ns.unsigned_abs().div_ceil(1_000_000_000)).unwrap_or(u32::MAX),
     };
-    let is_json = is_json(flags)?;
+    let is_json = wants_json(flags)?;
     let token = flags.operands.first().cloned();
     let new = NewToken { token, role, ttl_s, description: flags.text("description") };
     let created =
@@ -87,7 +87,7 @@ fn create(flags: &Parsed) -> Result<()> {
 }
 
 fn list(flags: &Parsed) -> Result<()> {
-    let is_json = is_json(flags)?;
+    let is_json = wants_json(flags)?;
     let tokens = Client::from_flags(flags)?.get(PATH)?;
     if is_json {
         return Ok(print_json(&tokens["items"])?);
@@ -99,13 +99,6 @@ fn list(flags: &Parsed) -> Result<()> {
         table += &(["id", "role", "expires", "description"].map(cell).join("\t") + "\n");
     }
     Ok(stdout().write_all(align(&table).as_bytes())?)
-}
-
-fn is_json(flags: &Parsed) -> Result<bool> {
-    match flags.get("output") {
-        None | Some("json") => Ok(flags.given("output")),
-        Some(other) => bail!("--output: expected json, not {other:?}"),
-    }
 }
 
 fn delete(flags: &Parsed) -> Result<()> {

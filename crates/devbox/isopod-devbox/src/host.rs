@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use isopod_base::files::ignore_missing;
 use isopod_base::{Digest, user_places};
 use serde_json::Value;
 
@@ -121,10 +120,4 @@ pub(crate) fn children(directory: &Path) -> Vec<PathBuf> {
         directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths
-}
-
-/// Deletes a file. A missing one is no error.
-pub(crate) fn remove_if_exists(path: &Path) -> Result<()> {
-    ignore_missing(std::fs::remove_file(path))
-        .with_context(|| format!("cannot delete {}", path.display()))
 }

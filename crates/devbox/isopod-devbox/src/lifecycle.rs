@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
+use isopod_base::files;
 use isopod_vagrantfile::texts;
 use serde_json::json;
 
@@ -102,7 +103,7 @@ pub(crate) fn boot(machine: &Machine<'_>) -> Result<()> {
         _ => {
             machine.say("Booting...");
             // A marker that stayed would leave the new boot without networks and folders.
-            host::remove_if_exists(&configured)?;
+            files::remove(&configured)?;
             if machine.is_container() { container::start(machine) } else { qemu::start(machine) }?;
         }
     }

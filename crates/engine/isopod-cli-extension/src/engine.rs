@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use isopod_base::Digest;
+use isopod_base::{Digest, files};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, TLS_PORT};
 use isopod_command::{Dialect, Flag, Parsed, Syntax, boolean, text};
 use isopod_tls::SideFiles;
@@ -119,10 +119,7 @@ fn variable(name: &str) -> Option<String> {
 
 /// Reads a JSON file of the client's configuration, or returns `None` if it is missing or empty.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
-    let text = match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        read => read.with_context(|| format!("read {}", path.display()))?,
-    };
+    let text = files::read_text(path)?.unwrap_or_default();
     if text.trim().is_empty() {
         return Ok(None);
     }

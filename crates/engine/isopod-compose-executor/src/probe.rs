@@ -96,31 +96,16 @@ struct Listeners {
 }
 
 impl Listeners {
-    /// Reads the lines of `/proc/net/tcp` and `tcp6`, which print each 32 bits of an address as a
-    /// number in the host's byte order.
-    fn parse(table: &str) -> Self {
-        const LISTEN: &str = "0A";
-        let socket = |line: &str| {
-            let fields = Vec::from_iter(line.split_whitespace());
-            let [_, local, _, LISTEN, ..] = fields[..] else { return None };
-            let (address, port) = local.split_once(':')?;
-            let mut bytes = Vec::new();
-            for start in (0..address.len()).step_by(8) {
-                let word = u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?;
-                bytes.extend(word.to_ne_bytes());
-            }
-            let address = match <[u8; 4]>::try_from(bytes) {
-                Ok(v4) => std::net::IpAddr::from(v4),
-                Err(v6) => std::net::IpAddr::from(<[u8; 16]>::try_from(v6).ok()?),
-            };
-            Some((address.to_canonical(), u16::from_str_radix(port, 16).ok()?))
-        };
-
+    /// Reads the lines of `/proc/net/tcp` and `tcp6`.
+    fn parse(tables: &str) -> Self {
         let mut listeners = Self::default();
-        for (address, port) in table.lines().filter_map(socket) {
-            let ports =
-                if address.is_loopback() { &mut listeners.loopback } else { &mut listeners.open };
-            ports.insert(port);
+        for socket in isopod_diagnosis::Listeners::parse(tables).0 {
+            let ports = if socket.ip().is_loopback() {
+                &mut listeners.loopback
+            } else {
+                &mut listeners.open
+            };
+            ports.insert(socket.port());
         }
         listeners
     }

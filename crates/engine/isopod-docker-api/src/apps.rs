@@ -22,6 +22,7 @@ use isopod_app::{
     Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL_HEADER,
     RECORD_FILE, Request,
 };
+use isopod_base::files::optional;
 use isopod_base::lock;
 use isopod_engine::Engine;
 use serde::Serialize;
@@ -257,9 +258,8 @@ fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
 
 /// Returns the names of the applications' directories, sorted.
 pub(crate) fn names(data_root: &Path) -> io::Result<Vec<String>> {
-    let entries = match data_root.join(DIRECTORY).read_dir() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
+    let Some(entries) = optional(data_root.join(DIRECTORY).read_dir())? else {
+        return Ok(Vec::new());
     };
 
     let mut names = Vec::new();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use isopod_app::{Logins, VARIABLES_FILE, VERSION, VariableChanges, Variables};
-use isopod_base::{files, lock};
+use isopod_base::{files, lock, stored};
 
 use crate::apps::{application_directory, internal};
 use crate::call::{Call, Reply};
@@ -63,18 +63,7 @@ fn path(call: &Call) -> ApiResult<PathBuf> {
 }
 
 pub(crate) fn read(path: &Path) -> io::Result<Variables> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Variables::default()),
-        bytes => bytes?,
-    };
-
-    let fault = |problem: &str| io::Error::other(format!("{} {problem}", path.display()));
-    // The parser's error may quote a secret value.
-    let variables: Variables = serde_json::from_slice(&bytes).map_err(|_| fault("is damaged"))?;
-    if variables.version > VERSION {
-        return Err(fault("was written by a newer isopod"));
-    }
-    Ok(variables)
+    Ok(stored::read(path, VERSION)?.unwrap_or_default())
 }
 
 fn write(path: &Path, variables: &Variables) -> io::Result<()> {

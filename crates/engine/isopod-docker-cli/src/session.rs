@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -58,15 +58,6 @@ impl Session {
     /// Reads `config.json`; its absence is an empty document.
     pub fn read_config<T: Default + serde::de::DeserializeOwned>(&self) -> Result<T> {
         Ok(read_json(&self.config_path())?.unwrap_or_default())
-    }
-}
-
-/// A file's text, or `None` if there is no such file.
-pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>> {
-    match isopod_base::text::read(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
     }
 }
 

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, TryLockError};
-use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use isopod_base::files;
+use anyhow::{Context, Result, anyhow, bail};
+use isopod_base::{files, stored};
 use isopod_client::api::ProxySettings;
 use isopod_client::api::apps::SITE_DOMAIN_FILE;
 use isopod_proxy::issuer::{Issued, State};
@@ -75,17 +74,6 @@ struct Site {
     domain: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    version: u32,
-    #[serde(flatten)]
-    content: T,
-}
-
-/// Any content.
-#[derive(Deserialize)]
-struct Unread {}
-
 impl Directory {
     pub(crate) fn new(path: &Path) -> Self {
         Self(path.to_owned())
@@ -128,8 +116,10 @@ impl Directory {
     }
 
     pub(crate) fn state(&self) -> Result<State> {
-        let parse = |bytes: &[u8]| State::from_json(bytes).map_err(|error| anyhow!(error));
-        Ok(read(&self.0.join(STATE), parse)?.unwrap_or_default())
+        let path = self.0.join(STATE);
+        let Some(bytes) = files::read(&path)? else { return Ok(State::default()) };
+        let state = State::from_json(&bytes).map_err(|error| anyhow!(error));
+        state.with_context(|| format!("cannot read {}", path.display()))
     }
 
     pub(crate) fn save_state(&self, state: &State) -> Result<()> {
@@ -137,32 +127,32 @@ impl Directory {
     }
 
     pub(crate) fn settings(&self) -> Result<ProxySettings> {
-        let stored: Option<StoredSettings> = read(&self.0.join(SETTINGS), parse_versioned)?;
+        let stored: Option<StoredSettings> = read(&self.0.join(SETTINGS))?;
         Ok(stored.unwrap_or_default().settings)
     }
 
     pub(crate) fn save_settings(&self, settings: &ProxySettings) -> Result<()> {
-        write_versioned(&self.0.join(SETTINGS), StoredSettings { settings: settings.clone() })
+        write(&self.0.join(SETTINGS), StoredSettings { settings: settings.clone() })
     }
 
     pub(crate) fn authorities(&self) -> Result<StoredAuthorities> {
-        Ok(read(&self.0.join(AUTHORITIES), parse_versioned)?.unwrap_or_default())
+        Ok(read(&self.0.join(AUTHORITIES))?.unwrap_or_default())
     }
 
     pub(crate) fn save_authorities(&self, authorities: &StoredAuthorities) -> Result<()> {
-        write_versioned(&self.0.join(AUTHORITIES), authorities)
+        write(&self.0.join(AUTHORITIES), authorities)
     }
 
     pub(crate) fn site_domain(&self) -> Result<Option<String>> {
-        Ok(read(&self.0.join(SITE_DOMAIN_FILE), parse_versioned::<Site>)?.and_then(|it| it.domain))
+        Ok(read::<Site>(&self.0.join(SITE_DOMAIN_FILE))?.and_then(|it| it.domain))
     }
 
     pub(crate) fn domains(&self) -> Result<Domains> {
-        Ok(read(&self.0.join(DOMAINS), parse_versioned)?.unwrap_or_default())
+        Ok(read(&self.0.join(DOMAINS))?.unwrap_or_default())
     }
 
     pub(crate) fn save_domains(&self, domains: &Domains) -> Result<()> {
-        write_versioned(&self.0.join(DOMAINS), domains)
+        write(&self.0.join(DOMAINS), domains)
     }
 
     pub(crate) fn access_log(&self) -> AccessLog {
@@ -174,15 +164,15 @@ impl Directory {
     }
 
     pub(crate) fn images(&self) -> Result<Images> {
-        Ok(read(&self.0.join(IMAGES), parse_versioned)?.unwrap_or_default())
+        Ok(read(&self.0.join(IMAGES))?.unwrap_or_default())
     }
 
     pub(crate) fn save_images(&self, images: &Images) -> Result<()> {
-        write_versioned(&self.0.join(IMAGES), images)
+        write(&self.0.join(IMAGES), images)
     }
 
     pub(crate) fn certificate(&self, host: &str) -> Result<Option<Issued>> {
-        read(&self.certificate_path(host), parse_versioned)
+        read(&self.certificate_path(host))
     }
 
     /// Returns `None` if the file is missing, or cannot be examined. Reading it tells which.
@@ -196,7 +186,7 @@ impl Directory {
     }
 
     pub(crate) fn save_certificate(&self, issued: &Issued) -> Result<()> {
-        write_versioned(&self.certificate_path(issued.host()), issued)
+        write(&self.certificate_path(issued.host()), issued)
     }
 
     /// The plan admits only domain names, so a host holds no slash.
@@ -205,22 +195,10 @@ impl Directory {
     }
 }
 
-fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<Option<T>> {
-    let result = match std::fs::read(path) {
-        Ok(bytes) => parse(&bytes).map(Some),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
-    };
-    result.with_context(|| format!("cannot read {}", path.display()))
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    Ok(stored::read(path, VERSION)?)
 }
 
-fn parse_versioned<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    let version = serde_json::from_slice::<Versioned<Unread>>(bytes)?.version;
-    ensure!(version <= VERSION, "it was written by a newer isopod; upgrade this one");
-    Ok(serde_json::from_slice::<Versioned<T>>(bytes)?.content)
-}
-
-fn write_versioned(path: &Path, content: impl Serialize) -> Result<()> {
-    let bytes = serde_json::to_vec_pretty(&Versioned { version: VERSION, content })?;
-    Ok(files::replace(path, &bytes, 0o600)?)
+fn write(path: &Path, content: impl Serialize) -> Result<()> {
+    Ok(stored::write(path, &content, VERSION)?)
 }

@@ -10,8 +10,8 @@
 //! # }
 //! ```
 
-mod any;
 mod ca_leaf;
+mod checked;
 mod files;
 mod followed;
 mod own_authority;
@@ -24,7 +24,7 @@ mod version1;
 use std::io;
 use std::path::PathBuf;
 
-pub use any::AnyCertificate;
+pub use checked::CheckedCertificate;
 pub use files::{SERVER_DIRECTORY, SideFiles};
 pub use followed::Followed;
 pub use pem::{Identity, add_authorities, read_certificates, read_identity, read_revocations};

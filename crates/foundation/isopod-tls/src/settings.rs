@@ -12,8 +12,8 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, InconsistentKeys, RootCertStore, ServerConfig};
 
-use crate::any::AnyCertificate;
 use crate::ca_leaf::{self, Role};
+use crate::checked::CheckedCertificate;
 use crate::own_authority::{self, CaLeafCheck, PeerCheck};
 use crate::pem::Identity;
 use crate::{Policy, TlsError, version1};
@@ -89,7 +89,7 @@ pub fn client_of_any_with(
     identity: Option<Identity>,
     policy: &Policy,
 ) -> Result<ClientConfig, TlsError> {
-    client_config(Arc::new(AnyCertificate::new(provider())), identity, policy)
+    client_config(Arc::new(CheckedCertificate::any(provider())), identity, policy)
 }
 
 /// Whose certificates clients must have.

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use isopod_base::files::optional;
 use isopod_infra_engine::{Journal, Operation};
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_model::{Object, ObjectId, State};
@@ -67,9 +68,8 @@ fn failure(path: &Path, error: impl std::fmt::Display) -> Diagnostic {
 }
 
 pub(crate) fn recover(path: &Path, encryption: &Encryption) -> Result<Option<Recovered>> {
-    let mut file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(|error| failure(path, error))?,
+    let Some(mut file) = optional(File::open(path)).map_err(|error| failure(path, error))? else {
+        return Ok(None);
     };
     let (mut bytes, mut recovered) =
         (Vec::new(), Recovered { live: file.try_lock_shared().is_err(), ..Recovered::default() });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use isopod_base::indent_json;
 use isopod_infra_config::{Config, Module, read_directory};
 use isopod_infra_language::{Constants, Diagnostic, Result, evaluate};
 use isopod_infra_model::{Plan, PlanMode, Provider, ProviderSource, Providers, State};
@@ -198,7 +199,7 @@ pub(crate) fn output(mut session: Session) -> Outcome {
                     json::encode(&output.value)
                 )
             });
-            json::indent(&format!("{{{}}}", entries.collect::<Vec<_>>().join(","))) + "\n"
+            indent_json(&format!("{{{}}}", entries.collect::<Vec<_>>().join(",")), "  ") + "\n"
         }
         (None, ..) if state.outputs.is_empty() => {
             session.ui.diagnostic(&Diagnostic::warning(

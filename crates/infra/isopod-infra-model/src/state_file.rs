@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
+use isopod_base::indent_json;
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_values::{Marks, Name, Step, Type, Value, json};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -256,7 +257,8 @@ impl State {
 
     /// Writes the state file.
     pub fn to_text(&self) -> String {
-        json::indent(&serde_json::to_string(&self.to_file()).expect("all keys are strings")) + "\n"
+        indent_json(&serde_json::to_string(&self.to_file()).expect("all keys are strings"), "  ")
+            + "\n"
     }
 
     fn to_file(&self) -> File {

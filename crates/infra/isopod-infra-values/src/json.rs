@@ -303,44 +303,6 @@ pub(crate) fn set_key(value: &Value) -> String {
     }
 }
 
-/// Lays out valid JSON text with two spaces for each level, keeping the order of keys.
-pub fn indent(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() * 2);
-    let mut depth = 0usize;
-    let mut in_string = false;
-    let mut escaped = false;
-    let mut opened = false;
-    let newline = |out: &mut String, depth: usize| {
-        out.push('\n');
-        out.extend(std::iter::repeat_n("  ", depth));
-    };
-    for c in text.chars() {
-        if in_string {
-            (in_string, escaped) = (escaped || c != '"', !escaped && c == '\\');
-            out.push(c);
-            continue;
-        }
-        if c.is_ascii_whitespace() {
-            continue;
-        }
-        let closes = matches!(c, '}' | ']');
-        depth = depth.saturating_sub(usize::from(closes));
-        if opened != closes {
-            newline(&mut out, depth);
-        }
-        out.push(c);
-        opened = matches!(c, '{' | '[');
-        depth += usize::from(opened);
-        match c {
-            ',' => newline(&mut out, depth),
-            ':' => out.push(' '),
-            '"' => in_string = true,
-            _ => {}
-        }
-    }
-    out
-}
-
 /// Removes the white space between the tokens of valid JSON text.
 pub fn compact(text: &str) -> String {
     let mut in_string = false;

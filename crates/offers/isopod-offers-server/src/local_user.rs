@@ -6,6 +6,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use isopod_diagnosis::socket_address;
 use isopod_netlink::{Socket, Writer};
 use isopod_offers_master::Account;
 
@@ -81,26 +82,12 @@ fn search_table(table: &str, client: SocketAddr, server: SocketAddr) -> Option<E
         let [_, local, remote, state, _, _, _, uid, _, inode, ..] = fields[..] else {
             return None;
         };
-        if table_address(local)? != client || table_address(remote)? != server {
+        if socket_address(local)? != client || socket_address(remote)? != server {
             return None;
         }
         let state = u8::from_str_radix(state, 16).ok()?;
         Some(Entry { state, uid: uid.parse().ok()?, inode: inode.parse().ok()? })
     })
-}
-
-/// Reads `ADDRESS:PORT` in hexadecimal. The address is 32-bit words in the machine's byte order.
-fn table_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for start in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let address = match <[u8; 16]>::try_from(&bytes[..]) {
-        Ok(octets) => IpAddr::from(octets).to_canonical(),
-        Err(_) => IpAddr::from(<[u8; 4]>::try_from(&bytes[..]).ok()?),
-    };
-    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
 }
 
 /// Returns the account with a user ID, and its name if `/etc/passwd` has one.

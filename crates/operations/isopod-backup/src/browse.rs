@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::human_size;
 use isopod_command::Parsed;
-use isopod_command::output::{align, local_time, print_json, sanitize, stdout};
+use isopod_command::output::{align, local_time, print_json, sanitize, stdout, wants_json};
 use isopod_restic::{Difference, Entry, Reader};
 use rustix::fs::FileType;
 use serde::Serialize;
 
 use crate::catalog::{self, Backup};
-use crate::commands::wants_json;
 use crate::manifest::{Data, Dump, Manifest, Outcome, host_path};
 use crate::output::{confirm, note, say, warn};
 use crate::save::is_same_service;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use isopod_base::units::human_size;
-use isopod_command::output::{align, local_time, print_json, sanitize};
+use isopod_command::output::{align, local_time, print_json, sanitize, wants_json};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 use isopod_restic::Repository;
 use serde::Serialize;
@@ -254,12 +254,6 @@ fn resume() -> Result<()> {
         restore::trials::remove_abandoned(&engine, &state)?;
     }
     Ok(())
-}
-
-pub(crate) fn wants_json(flags: &Parsed) -> Result<bool> {
-    let format = flags.get("format").unwrap_or("table");
-    ensure!(["table", "json"].contains(&format), "invalid --format {format:?}: use table or json");
-    Ok(format == "json")
 }
 
 fn list(flags: &Parsed) -> Result<()> {

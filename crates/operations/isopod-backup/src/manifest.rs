@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use isopod_app_cluster::backups::SavedRecord;
+use isopod_base::stored;
 use isopod_docker_types::{ContainerInspect, NetworkInspect, Socket, Volume};
 use isopod_restic::Reader;
 use serde::{Deserialize, Serialize};
@@ -316,18 +317,7 @@ impl Manifest {
     }
 
     fn parse(json: &[u8]) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Header {
-            version: u32,
-        }
-
-        let context = "cannot read the backup's manifest";
-        let Header { version } = serde_json::from_slice(json).context(context)?;
-        ensure!(
-            version <= VERSION,
-            "the backup was written by a newer isopod (layout {version}); upgrade isopod to read it"
-        );
-        serde_json::from_slice(json).context(context)
+        stored::decode(json, VERSION).context("cannot read the backup's manifest")
     }
 }
 
@@ -488,7 +478,7 @@ mod tests {
     #[test]
     fn a_newer_layout_is_refused_as_newer() {
         let error = Manifest::parse(br#"{"version": 2, "data": 7}"#).expect_err("it is newer");
-        assert!(error.to_string().contains("newer isopod"), "{error}");
+        assert!(format!("{error:#}").contains("newer isopod"), "{error}");
     }
 
     #[test]

@@ -3,14 +3,14 @@
 //! The guard lists the containers in a journal before it pauses them. If it is killed too, the next
 //! backup or `isopod backup resume` unpauses them.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_base::{Backoff, files};
+use isopod_base::{Backoff, files, stored};
 use isopod_client::{Endpoint, PLAIN_PORT};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
@@ -126,12 +126,8 @@ pub(crate) fn guard_main(arguments: &[String]) -> Result<i32> {
 /// Unpauses the containers in a journal that a killed guard has left.
 pub(crate) fn resume(journal_path: &Path) -> Result<()> {
     let context = || format!("cannot unpause the containers in {}", journal_path.display());
-    let json = match std::fs::read(journal_path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        json => json.with_context(context)?,
-    };
-    let journal: Journal = serde_json::from_slice(&json).with_context(context)?;
-    ensure!(journal.version <= JOURNAL_VERSION, "{}: a newer isopod wrote it", context());
+    let journal = stored::read::<Journal>(journal_path, JOURNAL_VERSION).with_context(context)?;
+    let Some(journal) = journal else { return Ok(()) };
 
     note("Unpausing the containers of an interrupted backup");
     // Only a worker can reach its socket.

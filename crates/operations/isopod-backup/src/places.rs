@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use isopod_base::files;
 use serde::Deserialize;
 
 use crate::cluster::is_member;
@@ -81,10 +82,10 @@ fn configured(file: &Path) -> Option<PathBuf> {
     files.iter().rev().find_map(|file| {
         // Passing over a file in silence could leave a whole cluster out of the backup.
         let read = || -> Result<Option<NodeSettings>> {
-            match isopod_base::text::read(file) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-                text => Ok(isopod_yaml::from_str(&text?)?),
-            }
+            let Some(text) = files::optional(isopod_base::text::read(file))? else {
+                return Ok(None);
+            };
+            Ok(isopod_yaml::from_str(&text)?)
         };
         let unread =
             |error: &_| warn(format!("cannot read data-dir in {}: {error:#}", file.display()));

@@ -39,7 +39,7 @@ struct Order {
     default_stop_timeout_s: Option<i64>,
 }
 
-/// Returns the IDs of the containers that the runtime knows.
+/// Returns the IDs of the containers that the runtime knows. [`survey`] reports a failure to list them.
 pub(crate) fn running(installation: &Installation) -> Vec<String> {
     let lists = installation.exec_root.iter().map(|root| Runtime::new(root.join("runtime")).list());
     lists.flatten().flatten().map(|(id, _)| id).collect()
@@ -48,8 +48,8 @@ pub(crate) fn running(installation: &Installation) -> Vec<String> {
 /// Stops the containers gracefully.
 pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
     let Some(exec_root) = &installation.exec_root else { return Ok(Vec::new()) };
-    let containers = running(installation).len();
-    let pods = entries(&exec_root.join("pods")).len();
+    let containers = Runtime::new(exec_root.join("runtime")).list()?.len();
+    let pods = crate::files::list(&exec_root.join("pods"))?.len();
     if containers + pods == 0 {
         return Ok(Vec::new());
     }

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::FileError;
+use isopod_base::files::{FileError, ignore_missing};
 
 /// Lists a directory in order. One that is missing is empty.
 pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
@@ -73,10 +73,6 @@ pub(crate) fn remove(path: &Path, mount_points: &[PathBuf]) -> Result<(), FileEr
         false => fs::remove_file(path),
     });
     ignore_missing(removed).map_err(FileError::at("delete", path))
-}
-
-pub(crate) fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
-    outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 #[cfg(test)]

@@ -196,10 +196,7 @@ fn socket(is_rootless: bool, is_default: bool, names_data_root: bool) -> Result<
 
 fn read_settings(directory: &Path) -> Result<Settings> {
     let path = directory.join("daemon.json");
-    let text = match isopod_base::text::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        read => read.with_context(|| format!("cannot read {}", path.display()))?,
-    };
+    let text = isopod_base::files::read_text(&path)?.unwrap_or_default();
     if text.trim().is_empty() {
         return Ok(Settings::default());
     }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files::ignore_missing;
 use isopod_client::ServiceManager;
 
-use crate::files::ignore_missing;
 use crate::phase::Step;
 use crate::{say, units};
 

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_command::output::wants_json;
 use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_ignition::{Existing, Fetcher, Root, desired_contents, render, unit_files, write_files};
 use isopod_ignition_config::{Config, Document, Node, Resource, encode_data_url};
@@ -14,7 +15,6 @@ use isopod_init_config::extended::UnitFile;
 use isopod_init_config::{CONTROL_SOCKET, Request, State, UnitStatus};
 use serde::Serialize;
 
-use crate::check::wants_json;
 use crate::diff::changed_lines;
 use crate::host::{APPLIED_CONFIG, Host, PREVIOUS_CONFIG, ROOT_FLAGS, kernel_arguments};
 use crate::input::{FILE_FLAGS, load};

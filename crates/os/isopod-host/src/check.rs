@@ -1,6 +1,7 @@
 //! `validate` and `translate`, which fetch nothing and change nothing.
 
 use anyhow::{Context, Result, ensure};
+use isopod_command::output::wants_json;
 use isopod_command::{Operands, Parsed, boolean, text};
 
 use crate::input::{FILE_FLAGS, inspect, load};
@@ -53,10 +54,4 @@ fn validate(flags: &Parsed) -> Result<()> {
     }
     ensure!(!flags.on("strict") || report.entries.is_empty(), "{file} has warnings");
     Ok(())
-}
-
-pub(crate) fn wants_json(flags: &Parsed) -> Result<bool> {
-    let format = flags.text("output");
-    ensure!(matches!(format.as_str(), "" | "json"), "the only output format is json");
-    Ok(format == "json")
 }

@@ -1,9 +1,9 @@
 //! The places in which a first boot looks for its configuration.
 
 use std::fs;
-use std::io::ErrorKind;
 
 use anyhow::{Context, Result, bail};
+use isopod_base::files;
 use isopod_block::devices::resolve;
 use isopod_ignition::{Cloud, Fetcher, METADATA_URL};
 use isopod_ignition_config::{Document, Ignition, Resource, encode_data_url};
@@ -76,10 +76,7 @@ pub(crate) fn from_cloud(cloud: Cloud, url: &str) -> Result<Option<Document>> {
 
 /// Reads a configuration. A missing or empty file holds none.
 pub(crate) fn read(file: &std::path::Path) -> Result<Option<Document>> {
-    let text = match fs::read(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        result => result.with_context(|| format!("cannot read {}", file.display()))?,
-    };
+    let Some(text) = files::read(file)? else { return Ok(None) };
     parse(&text).with_context(|| file.display().to_string())
 }
 

@@ -4,13 +4,13 @@ use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result, ensure};
+use isopod_command::output::wants_json;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_init_config::Request;
 use isopod_update::{Entry, Remote, Slot, Slots, Source};
 use serde_json::json;
 
 use crate::baseline::Baseline;
-use crate::check::wants_json;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS, kernel_arguments};
 use crate::settings::{SETTINGS, Settings};
 use crate::{Action, mirror, problems, reserve, say, warn};

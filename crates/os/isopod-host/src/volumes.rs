@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::stored;
 use isopod_ignition::Fetcher;
 use isopod_ignition_config::{Document, Report, Volumes};
 use serde::{Deserialize, Serialize};
@@ -85,8 +86,7 @@ pub(crate) fn open(host: &Host) -> Result<()> {
     if text.is_empty() {
         return Ok(());
     }
-    let record: Record = serde_json::from_str(&text).context(RECORD)?;
-    ensure!(record.version <= VERSION, "{RECORD} is from a newer isopod");
+    let record: Record = stored::decode(text.as_bytes(), VERSION).context(RECORD)?;
 
     let arrays = record.arrays.iter().map(mdadm::Array::open);
     let encrypted = record.encrypted.iter().map(|volume| volume.open(host));

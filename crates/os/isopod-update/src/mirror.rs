@@ -9,7 +9,7 @@ use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{FileError, replace, sync_directory};
+use isopod_base::files::{self, FileError, replace, sync_directory};
 use isopod_block::devices::Device;
 use isopod_block::partitions::Table;
 use isopod_block::uuid;
@@ -133,11 +133,7 @@ fn copy_file(from: &Path, to: &Path, file: &str) -> Result<()> {
 
 /// Returns a file of `from`, unless there is none or `to` has the same.
 fn read_if_different(from: &Path, to: &Path, file: &str) -> Result<Option<Vec<u8>>> {
-    let path = from.join(file);
-    let bytes = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        outcome => outcome.map_err(FileError::at("read", &path))?,
-    };
+    let Some(bytes) = files::read(&from.join(file))? else { return Ok(None) };
     let is_same = fs::read(to.join(file)).is_ok_and(|copy| copy == bytes);
     Ok((!is_same).then_some(bytes))
 }

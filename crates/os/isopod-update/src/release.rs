@@ -1,10 +1,10 @@
 //! A release: a root image, its hash tree, a unified kernel image, and their description.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{FileError, ignore_missing};
+use isopod_base::files::{self, FileError};
 use isopod_base::version::Version;
 use isopod_base::{Digest, Hasher};
 use isopod_block::uuid;
@@ -220,21 +220,15 @@ impl Directory {
     pub fn set_bios_loader(&self, loader: Option<&[u8]>) -> Result<()> {
         let file = self.path.join(BIOS_LOADER);
         match loader {
-            Some(loader) => isopod_base::files::replace(&file, loader, 0o644)?,
-            None => {
-                ignore_missing(fs::remove_file(&file)).map_err(FileError::at("remove", &file))?
-            }
+            Some(loader) => files::replace(&file, loader, 0o644)?,
+            None => files::remove(&file)?,
         }
         Ok(())
     }
 
     /// Returns the loader for a BIOS, if the release has one.
     pub fn bios_loader(&self) -> Result<Option<Vec<u8>>> {
-        let file = self.path.join(BIOS_LOADER);
-        match fs::read(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            outcome => Ok(Some(outcome.map_err(FileError::at("read", &file))?)),
-        }
+        Ok(files::read(&self.path.join(BIOS_LOADER))?)
     }
 
     pub(crate) fn boot_loader(&self) -> Result<Vec<u8>> {

@@ -9,6 +9,7 @@ use crate::local_log;
 use crate::outlet::Outlet;
 use crate::record::{RecordWriter, next_record, write_cri};
 use flate2::{Compression, GzBuilder, read::GzDecoder};
+use isopod_base::files::ignore_missing;
 use isopod_base::times::Timestamp;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -263,18 +264,11 @@ impl LogFile {
 }
 
 fn rename_if_exists(from: &Path, to: &Path) -> io::Result<()> {
-    ignore_not_found(fs::rename(from, to))
+    ignore_missing(fs::rename(from, to))
 }
 
 fn remove_if_exists(path: &Path) -> io::Result<()> {
-    ignore_not_found(fs::remove_file(path))
-}
-
-fn ignore_not_found(outcome: io::Result<()>) -> io::Result<()> {
-    match outcome {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    ignore_missing(fs::remove_file(path))
 }
 
 /// Compresses a rotated file. The original is removed last, so a crash leaves at least one copy.

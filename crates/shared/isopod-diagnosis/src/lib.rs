@@ -28,7 +28,7 @@ pub use {
     programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},
     report::{Cause, Certificate, Hop, HopState, Problem, Report, quote},
-    sockets::{Listeners, PortState},
+    sockets::{Listeners, PortState, socket_address},
     startup::startup_cause,
     storage::{Mount, SHARED_MEMORY, Usage, storage_cause},
     symptoms::{

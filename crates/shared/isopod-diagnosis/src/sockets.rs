@@ -99,7 +99,9 @@ fn listening_socket(line: &str) -> Option<SocketAddr> {
     if state == TCP_LISTEN { socket_address(local) } else { None }
 }
 
-fn socket_address(field: &str) -> Option<SocketAddr> {
+/// Reads an `ADDRESS:PORT` of `/proc/net/tcp` or `tcp6`.
+#[must_use]
+pub fn socket_address(field: &str) -> Option<SocketAddr> {
     let (address, port) = field.split_once(':')?;
 
     // The kernel prints each 32-bit word of the address in the machine's byte order.

@@ -50,7 +50,7 @@ impl Trust {
     fn verifier(&self) -> Result<Arc<dyn ServerCertVerifier>> {
         let provider = algorithms::provider();
         if self.all {
-            return Ok(Arc::new(isopod_tls::AnyCertificate::new(provider)));
+            return Ok(Arc::new(isopod_tls::CheckedCertificate::any(provider)));
         }
         let found = match &self.authorities {
             Some(file) => Some(file.as_path()),

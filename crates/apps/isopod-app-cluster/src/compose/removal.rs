@@ -171,6 +171,7 @@ pub(crate) async fn remove(
         async { with_remains(client, &project.name, &History::read(client, whole).await?).await };
     let mut application = match record.await {
         Ok((record, _)) => Application { name: project.name.clone(), ..record },
+        Err(error) if super::is_outage(&error) => return Err(error),
         Err(_) => Application { was_sent: true, ..Application::new(&project.name) },
     };
     application.was_sent |= is_sent;
@@ -258,6 +259,7 @@ async fn leave_remains(
     let deployed = Deployed::read(client, whole).await?;
     let mut sources = match Remains::read(client, &project.name, whole).await {
         Ok(Some(earlier)) if deployed.controllers.is_empty() => earlier.sources,
+        Err(error) if super::is_outage(&error) => return Err(error),
         _ => data::written_sources(project, &deployed),
     };
     sources

@@ -40,7 +40,7 @@ impl Review {
         let history = History::read(client, &query).await?;
         let (application, idle_sources) = with_remains(client, &project.name, &history).await?;
         let files = Vec::from_iter(source.texts.keys().cloned());
-        let (commit, lineage) = request.provenance.trace(&project.directory, &files);
+        let (commit, lineage) = request.provenance.trace(&project.directory, &files)?;
         source.untracked = lineage.untracked;
         source.checkout = request.provenance.upload().map(|upload| upload.checkout.clone());
 

@@ -2,17 +2,17 @@
 //! proxy's files, which `isopod-proxy`'s DESIGN.md describes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::stored;
 use isopod_client::Client;
 use isopod_client::api::proxy::{ProxyAction, ProxyCall};
 use isopod_client::api::{ProxyRoute, ProxySettings};
 use isopod_proxy::issuer::{Issued, wildcard_of};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 const VERSION: u32 = 1;
 
@@ -32,13 +32,6 @@ pub(super) struct Authorities {
 #[serde(default)]
 struct Domains {
     maintenance: BTreeMap<String, String>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    version: u32,
-    #[serde(flatten)]
-    content: T,
 }
 
 impl ProxyFiles {
@@ -82,7 +75,7 @@ impl ProxyFiles {
 
 /// Returns the text of a certificate's file.
 pub(super) fn encode(issued: &Issued) -> Result<String> {
-    Ok(serde_json::to_string_pretty(&Versioned { version: VERSION, content: issued })?)
+    Ok(String::from_utf8(stored::encode(issued, VERSION)?)?)
 }
 
 /// Reports whether a certificate is worth carrying. Each place has a private CA of its own.
@@ -142,12 +135,5 @@ async fn act(engine: &Client, action: ProxyAction) -> Result<()> {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
-    let context = || format!("cannot read {}", path.display());
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.with_context(context)?,
-    };
-    let file: Versioned<T> = serde_json::from_slice(&bytes).with_context(context)?;
-    ensure!(file.version <= VERSION, "{} was written by a newer isopod", path.display());
-    Ok(Some(file.content))
+    Ok(stored::read(path, VERSION)?)
 }

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use isopod_app_move::Kind;
 use isopod_app_move::mover::Progress;
 use isopod_app_move::pair::Pair;
 use isopod_app_move::verdict::Verdict;
+use isopod_base::stored;
 use isopod_client::api::apps::Release;
 use isopod_docker_types::RestartPolicy;
 use isopod_kube_client::{Client, Key, Query, Resource};
@@ -204,18 +205,10 @@ impl Move {
     }
 
     pub(super) fn decode(secret: &Secret) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Header {
-            version: u32,
-        }
-
         let name = format!("secret/{} in {NAMESPACE}", secret.name());
         let text = secret.data.get(KEY).map_or(&[][..], |bytes| &bytes.0);
-        let header: Header =
-            serde_json::from_slice(text).with_context(|| format!("{name} is damaged"))?;
-        ensure!(header.version <= VERSION, "{name} was written by a newer isopod");
-
-        let record = serde_json::from_slice(text).with_context(|| format!("{name} is damaged"))?;
+        let record =
+            stored::decode(text, VERSION).with_context(|| format!("cannot read {name}"))?;
         Ok(Self { version: VERSION, revision: secret.metadata.resource_version.clone(), ..record })
     }
 

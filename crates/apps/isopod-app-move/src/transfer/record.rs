@@ -2,6 +2,7 @@
 //!
 //! It is in that namespace because it makes a server's root process act on the machine's files.
 
+use isopod_base::stored;
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::{PersistentVolume, Secret};
@@ -107,21 +108,11 @@ impl Transfer {
 
     /// Returns the last transfer.
     pub async fn read(client: &Client) -> Result<Option<Self>> {
-        #[derive(Deserialize)]
-        struct Header {
-            version: u32,
-        }
-
         let Some(secret) = objects::find::<Secret>(client, &key()).await? else { return Ok(None) };
         let text = secret.data.get(FIELD).map_or(&[][..], |bytes| &bytes.0);
         let name = secret.key();
-        let damaged = |error| Error::Refused(format!("the Secret {name} is damaged: {error}"));
-
-        let header: Header = serde_json::from_slice(text).map_err(damaged)?;
-        if header.version > VERSION {
-            return Err(Error::Refused(format!("the Secret {name} is from a newer isopod")));
-        }
-        let transfer = serde_json::from_slice(text).map_err(damaged)?;
+        let unreadable = |error| Error::Refused(format!("cannot read the Secret {name}: {error}"));
+        let transfer = stored::decode(text, VERSION).map_err(unreadable)?;
         Ok(Some(Self { revision: secret.metadata.resource_version, ..transfer }))
     }
 

@@ -42,7 +42,7 @@ struct State {
 
 /// Reports whether a read has failed in the system, and not for the file's content.
 fn is_outage(error: &io::Error) -> bool {
-    error.raw_os_error().is_some()
+    error.kind() != io::ErrorKind::InvalidData
 }
 
 impl Queue {

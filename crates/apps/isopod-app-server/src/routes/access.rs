@@ -103,11 +103,8 @@ fn data_root(queue: &Queue) -> Result<&std::path::Path> {
 
 async fn expose(engine: &Client, file: PathBuf, domain: Option<String>) -> Result<Exposure> {
     let write = |content: Option<&[u8]>| match content {
-        Some(bytes) => Ok(files::replace(&file, bytes, 0o600)?),
-        None => match std::fs::remove_file(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => anyhow::Ok(()),
-            removed => Ok(removed?),
-        },
+        Some(bytes) => files::replace(&file, bytes, 0o600),
+        None => files::remove(&file),
     };
     // The proxy makes its directory when it starts, and reads the file at each call.
     let call = ProxyCall { check_ports: domain.is_some(), ..ProxyCall::default() };
@@ -115,10 +112,7 @@ async fn expose(engine: &Client, file: PathBuf, domain: Option<String>) -> Resul
     let has_https = settings.https_port != Some(0);
     ensure!(domain.is_none() || has_https, "the proxy's HTTPS is off, and tokens need it");
 
-    let earlier = match std::fs::read(&file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        bytes => Some(bytes?),
-    };
+    let earlier = files::read(&file)?;
     let wanted = domain.map(|name| serde_json::json!({"version": 1, "domain": name}).to_string());
     write(wanted.as_ref().map(String::as_bytes))?;
 

@@ -6,10 +6,12 @@
 mod convert;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Loss, LossClass};
 use isopod_app_service::consent;
+use isopod_base::files::FileError;
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project, Service};
 use isopod_compose_executor::{Model, ServiceModel};
@@ -168,10 +170,10 @@ impl Worker<'_> {
                 continue;
             }
             let Some(top) = self.host_path(&mount).await? else { continue };
-            stored.extend(majors_at_usual_places(&top));
+            stored.extend(majors_at_usual_places(&top)?);
             // The innermost mount comes last.
             if let Some(within) = within {
-                own = stored_major(&top.join(within));
+                own = stored_major(&top.join(within))?;
             }
         }
 
@@ -223,8 +225,10 @@ impl Worker<'_> {
 
         let top = self.host_path(&mount).await?;
         old.directory = relative(&old.directory, &old_target);
-        let major_at = |directory: &Path| stored_major(&top.as_ref()?.join(directory));
-        if major_at(&old.directory) != Some(old.major) {
+        let major_at = |directory: &Path| {
+            top.as_ref().map_or(Ok(None), |top| stored_major(&top.join(directory)))
+        };
+        if major_at(&old.directory)? != Some(old.major) {
             return Ok(None);
         }
 
@@ -241,7 +245,7 @@ impl Worker<'_> {
         };
         new.directory = relative(&new.directory, &target);
         // Somebody may have converted it by hand, or an earlier try has left an empty database.
-        if major_at(&new.directory) == Some(new.major) {
+        if major_at(&new.directory)? == Some(new.major) {
             let text = format!(
                 "{name} leaves its data of PostgreSQL {} behind, since {} has data of its own in {}, \
                  which may be empty or out of date",
@@ -340,17 +344,30 @@ fn relative(path: &Path, top: &Path) -> PathBuf {
 
 /// Returns the version that has written a data directory. A container controls that, so only a small
 /// regular file is read.
-fn stored_major(directory: &Path) -> Option<u32> {
+fn stored_major(directory: &Path) -> Result<Option<u32>> {
+    // A rootless engine cannot enter the directory of another user, and leaves the check to PostgreSQL.
+    const UNSEEN: [ErrorKind; 3] =
+        [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::PermissionDenied];
+
     let path = directory.join("PG_VERSION");
-    path.symlink_metadata().ok().filter(|it| it.is_file() && it.len() < 16)?;
-    std::fs::read_to_string(path).ok()?.trim().parse().ok()
+    let read = || match path.symlink_metadata() {
+        Ok(file) if file.is_file() && file.len() < 16 => std::fs::read(&path),
+        Err(error) if !UNSEEN.contains(&error.kind()) => Err(error),
+        Ok(_) | Err(_) => Ok(Vec::new()),
+    };
+    let bytes = read().map_err(FileError::at("cannot read", &path))?;
+    Ok(String::from_utf8_lossy(&bytes).trim().parse().ok())
 }
 
 /// Returns the versions that have data where the official images and their users put it in a mount.
-fn majors_at_usual_places(top: &Path) -> BTreeSet<u32> {
+fn majors_at_usual_places(top: &Path) -> Result<BTreeSet<u32>> {
     let fixed = ["", "data", "pgdata", "data/pgdata"].map(str::to_owned);
     let numbered = (10..100).map(|major: u32| format!("{major}/docker"));
-    fixed.into_iter().chain(numbered).filter_map(|place| stored_major(&top.join(place))).collect()
+    fixed
+        .into_iter()
+        .chain(numbered)
+        .filter_map(|place| stored_major(&top.join(place)).transpose())
+        .collect()
 }
 
 /// Returns the major version in a name such as `postgres:16.4-alpine`.
@@ -375,7 +392,8 @@ mod tests {
             std::fs::create_dir_all(&directory).expect("a directory");
             std::fs::write(directory.join("PG_VERSION"), text).expect("a file");
         }
-        assert_eq!(majors_at_usual_places(top.path()), BTreeSet::from([15, 16, 18]));
+        assert_eq!(majors_at_usual_places(top.path()).unwrap(), BTreeSet::from([15, 16, 18]));
+        assert!(stored_major(&top.path().join("x".repeat(300))).is_err());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
-use isopod_base::{Digest, chain};
+use isopod_base::{Digest, chain, stored};
 use isopod_command::output::{stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_http::RequestError;
@@ -210,14 +210,8 @@ pub(crate) fn ledger_path(identity: &str) -> PathBuf {
 }
 
 fn load(path: &Path) -> Result<Ledger> {
-    let context =
-        || format!("cannot read {}; delete it to announce every problem again", path.display());
-    let ledger: Ledger = match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Ledger::default()),
-        read => serde_json::from_slice(&read.with_context(context)?).with_context(context)?,
-    };
-    ensure!(ledger.version <= FORMAT, "{} was written by a newer isopod", path.display());
-    Ok(ledger)
+    let advice = "cannot read the past alerts; delete their file to announce every problem again";
+    Ok(stored::read(path, FORMAT).context(advice)?.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use isopod_base::files::{self, FileError};
+use isopod_base::stored;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 pub const KUBECONFIG_FILE: &str = "kubeconfig";
 
 /// The format version of the JSON files.
-const VERSION: u64 = 1;
+const VERSION: u32 = 1;
 
 /// Returns whether a file exists. Unlike [`Path::exists`], it fails if that cannot be found out.
 pub fn exists(path: &Path) -> Result<bool, FileError> {
@@ -27,7 +28,8 @@ pub fn read_bytes(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 /// Reads a JSON file, if it exists.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
     let Some(bytes) = read_bytes(path)? else { return Ok(None) };
-    decode(&bytes).map(Some).map_err(FileError::at("cannot read", path))
+    let decoded = stored::decode(&bytes, VERSION).map_err(io::Error::from);
+    decoded.map(Some).map_err(FileError::at("cannot read", path))
 }
 
 /// Writes a JSON object durably and privately, with its format version.
@@ -51,17 +53,6 @@ pub fn create_directory(path: &Path) -> Result<(), FileError> {
     std::fs::create_dir_all(parent).map_err(failure())?;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&absolute).map_err(failure())?;
     files::sync_directory(parent)
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    let state: serde_json::Value = serde_json::from_slice(bytes)?;
-    match state["version"].as_u64() {
-        Some(VERSION) => Ok(serde_json::from_value(state)?),
-        Some(version) if version > VERSION => {
-            Err(io::Error::other("it was written by a newer isopod; upgrade this one"))
-        }
-        _ => Err(io::Error::other("its format version is missing or invalid")),
-    }
 }
 
 fn unless_missing<T>(result: io::Result<T>, path: &Path) -> Result<Option<T>, FileError> {
@@ -90,14 +81,5 @@ mod tests {
         let unreadable = Path::new("/").join("x".repeat(300));
         assert!(read::<Value>(&unreadable).is_err());
         assert!(exists(&unreadable).is_err());
-    }
-
-    #[test]
-    fn only_a_higher_version_is_blamed_on_a_newer_isopod() {
-        let error = |text: &str| decode::<Value>(text.as_bytes()).unwrap_err().to_string();
-        assert!(error(r#"{"version": 2}"#).contains("newer isopod"));
-        for damaged in ["{}", "[]", r#"{"version": "1"}"#, r#"{"version": 0}"#] {
-            assert!(error(damaged).contains("missing or invalid"), "{damaged}");
-        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use isopod_base::Digest;
+use isopod_base::{Digest, stored};
 use isopod_kube_client::{Client, Key, Query, Resource, TypedInformer};
 use isopod_kube_types::core::Secret;
 use isopod_kube_types::meta::ObjectMeta;
@@ -175,21 +175,12 @@ impl Group {
     }
 
     pub(crate) fn decode(json: Value) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Header {
-            version: u32,
-        }
-
         let secret: Secret = decode(json);
         let unreadable = |reason: &dyn std::fmt::Display| {
             Error::Refused(format!("cannot read the record {}: {reason}", secret.key()))
         };
         let bytes = secret.data.get(DATA_KEY).map_or(&[][..], |bytes| &bytes.0);
-        let header: Header = serde_json::from_slice(bytes).map_err(|error| unreadable(&error))?;
-        if header.version > VERSION {
-            return Err(unreadable(&"a newer isopod wrote it; upgrade this one"));
-        }
-        let record: Record = serde_json::from_slice(bytes).map_err(|error| unreadable(&error))?;
+        let record: Record = stored::decode(bytes, VERSION).map_err(|error| unreadable(&error))?;
 
         // Volumes' names become paths on the nodes.
         let is_plain = |name: &String| name.starts_with("pvc-") && !name.contains('/');

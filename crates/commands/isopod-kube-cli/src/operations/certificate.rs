@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use isopod_certificates::Description;
-use isopod_command::output::print_json;
+use isopod_command::output::{print_json, wants_json};
 use isopod_command::{Group, Parsed, boolean, list, typed};
 use isopod_kube_client::{Client, Config};
 use isopod_kube_join::ca::{Rotation, Stage};
@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, config, connect, say, snapshot, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, config, connect, say, snapshot};
 use crate::ca_rotation::{CaStatus, ROUTE, Step};
 use crate::pki::describe;
 use crate::{Action, process};

@@ -96,14 +96,6 @@ async fn members(client: &Client) -> Result<Members> {
     }
 }
 
-fn wants_json(flags: &Parsed) -> Result<bool> {
-    match flags.get("output") {
-        None | Some("text") => Ok(false),
-        Some("json") => Ok(true),
-        Some(_) => bail!("--output must be text or json"),
-    }
-}
-
 /// Prints a line, which may hold text from other machines.
 fn say(line: &str) -> Result<()> {
     Ok(writeln!(stdout(), "{}", sanitize(line))?)

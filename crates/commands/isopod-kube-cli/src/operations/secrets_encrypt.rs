@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 use http::Method;
-use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Group, Parsed};
 use isopod_kube_client::Client;
 use isopod_kube_operations::rotation::secrets::{KeyStatus, Progress, ROUTE};
@@ -13,7 +13,7 @@ use isopod_kube_storage::KeyStage;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
 use crate::Action;
 
 pub(crate) const GROUP: Group =

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use isopod_base::units::human_size;
-use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Operands, Parsed, text, typed};
 use isopod_kube_client::Client;
 use isopod_kube_operations::routes::PREFIX;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::places::{self, NO_S3, Place};
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, s3_flags, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, s3_flags, say};
 use crate::Action;
 
 const DEFAULT_NAME: &str = "on-demand";

@@ -4,14 +4,14 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
-use isopod_command::output::{align, print_json, sanitize, stdout};
+use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_operations::routes::PREFIX;
 use isopod_kube_operations::status::{Members, Node};
 use isopod_kube_operations::upgrade::{Overview, Phase};
 use serde_json::{Value, json};
 
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
 use crate::Action;
 
 pub(super) static STATUS: Action = Action {

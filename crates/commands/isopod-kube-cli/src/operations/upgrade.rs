@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use isopod_command::output::{align, print_json};
+use isopod_command::output::{align, print_json, wants_json};
 use isopod_command::{Parsed, boolean, list, text, typed};
 use isopod_kube_operations::upgrade::{
     Action as StepAction, Cluster, Driver, Error, Plan, PlanOptions, Target, Timing,
     describe_binary, plan, plan_rollback,
 };
 
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
 use crate::Action;
 
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -6,7 +6,7 @@ use std::io::Write;
 use anyhow::{Context, Result};
 use isopod_app_cluster::ask;
 use isopod_base::units::human_size;
-use isopod_command::output::{align, print_json, sanitize, stderr, stdout};
+use isopod_command::output::{align, print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
@@ -18,7 +18,7 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use serde_json::json;
 
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
 use crate::Action;
 
 pub(crate) const GROUP: isopod_command::Group =

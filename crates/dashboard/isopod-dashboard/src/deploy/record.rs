@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 
 use isopod_base::files::{self, FileError};
+use isopod_base::stored;
 use isopod_compose_executor::git::Repository;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -191,20 +192,7 @@ impl Application {
 
 /// Reads one of a folder's files, if it exists.
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
-    #[derive(Deserialize)]
-    struct Header {
-        version: u32,
-    }
-
-    let bytes = match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.map_err(FileError::at("read", path))?,
-    };
-    let damaged = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
-    if serde_json::from_slice::<Header>(&bytes).map_err(damaged)?.version > FORMAT {
-        return Err(Failure::refused(format!("{} was written by a newer isopod", path.display())));
-    }
-    serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+    Ok(stored::read(path, FORMAT)?)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::{Component, Path};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::files;
 use isopod_tar::Kind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -157,7 +158,7 @@ fn extract_box(archive: &Path, directory: &Path) -> Result<()> {
     })?;
 
     // A box must not choose the catalog from which `box update` fetches its next version.
-    host::remove_if_exists(&directory.join(download::CATALOG_FILE))
+    Ok(files::remove(&directory.join(download::CATALOG_FILE))?)
 }
 
 /// Writes the archive's regular files. Links could lead out of the box.

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files;
 use isopod_command::{Command, Flag, Operands, Parsed, boolean, text};
 
 use super::{Action, on_machines};
@@ -159,7 +160,7 @@ fn package(flags: &Parsed) -> Result<()> {
         let line = format!("{} {PUBLISHED_KEY_COMMENT}", keys::read(&file)?.public.trim_end());
         lines += &format!(" {}", isopod_ssh::quote(&line));
     }
-    host::remove_if_exists(&machine.directory.join("key_inserted"))?;
+    files::remove(&machine.directory.join("key_inserted"))?;
     Guest::connect(&machine)?
         .succeed(&format!("printf '%s\\n' {lines} >>~/.ssh/authorized_keys"), false)?;
     lifecycle::halt(&machine, false)?;

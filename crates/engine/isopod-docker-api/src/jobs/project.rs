@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use isopod_app::{DIRECTORY, Place};
 use isopod_base::files::{self, ignore_missing};
+use isopod_base::stored;
 use isopod_base::times::Timestamp;
 use isopod_compose::jobs::{JobHistory, Run, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
 use isopod_compose::labels;
@@ -323,19 +324,8 @@ fn try_lock(directory: &Path, name: &str) -> io::Result<Option<File>> {
 }
 
 fn read(path: &Path) -> io::Result<(BTreeMap<String, JobState>, Vec<u8>)> {
-    #[derive(Deserialize)]
-    struct Header {
-        version: u32,
-    }
-
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
-        bytes => bytes?,
-    };
-    if serde_json::from_slice::<Header>(&bytes)?.version > VERSION {
-        return Err(io::Error::other("it was written by a newer isopod"));
-    }
-    Ok((serde_json::from_slice::<Document>(&bytes)?.services, bytes))
+    let Some(bytes) = files::read(path)? else { return Ok(Default::default()) };
+    Ok((stored::decode::<Document>(&bytes, VERSION)?.services, bytes))
 }
 
 /// Replaces the file, or deletes it if there are no bytes.

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use isopod_base::files;
 use isopod_dockerfile::IgnoreList;
 use isopod_tar::{Entry, Kind, Writer};
 use rustix::fs::FileType;
@@ -109,11 +110,8 @@ pub(super) fn pack_definition(inputs: &Inputs) -> Result<Vec<u8>> {
 pub(super) fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<IgnoreList> {
     let own = dockerfile.map(|file| directory.join(format!("{file}.dockerignore")));
     let path = own.filter(|path| path.is_file()).unwrap_or_else(|| directory.join(".dockerignore"));
-    match isopod_base::text::read(&path) {
-        Ok(text) => IgnoreList::parse(&text).with_context(|| format!("read {}", path.display())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(IgnoreList::default()),
-        Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
-    }
+    let text = files::read_text(&path)?.unwrap_or_default();
+    IgnoreList::parse(&text).with_context(|| format!("read {}", path.display()))
 }
 
 struct Packer<W: Write> {

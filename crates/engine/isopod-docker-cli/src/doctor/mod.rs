@@ -11,9 +11,9 @@ use std::io::Write;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use isopod_client::Endpoint;
-use isopod_command::output::print_json;
+use isopod_command::output::{print_json, wants_json};
 use isopod_network::Severity;
 use serde::{Deserialize, Serialize};
 
@@ -72,11 +72,7 @@ struct EngineInfo {
 }
 
 async fn doctor(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let as_json = match flags.get("output") {
-        None | Some("table") => false,
-        Some("json") => true,
-        Some(other) => bail!("invalid output {other:?}: expected json or table"),
-    };
+    let as_json = wants_json(&flags)?;
     let is_root = rustix::process::geteuid().is_root();
     let (engine_finding, engine) = engine(&session).await;
     let mut findings = vec![

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use isopod_base::files;
 use isopod_docker_types::AuthConfig;
 use serde::Deserialize;
 use tokio::io::AsyncWriteExt;
@@ -214,7 +215,7 @@ pub(crate) async fn forget_credentials(session: &Session, registry: &str) -> Res
 /// Changes `auths` in `config.json` and nothing else, so that docker's other settings stay.
 fn edit_config(session: &Session, edit: impl FnOnce(&mut Vec<(String, Value)>)) -> Result<()> {
     let path = session.config_path();
-    let mut document: Value = match crate::session::read_if_there(&path)? {
+    let mut document: Value = match files::read_text(&path)? {
         Some(text) if !text.trim().is_empty() => {
             serde_json::from_str(&text).with_context(|| format!("{} is invalid", path.display()))?
         }

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, anyhow};
+use isopod_base::indent_json;
 use serde_json::value::RawValue;
 
 use super::{stderr, stdout, typed};
@@ -24,7 +25,7 @@ pub(crate) fn print_found(found: &Lookup, format: Option<&str>) -> Result<i32> {
         None | Some("") => {
             let documents: Vec<&str> = found.documents.iter().map(|text| text.get()).collect();
             let text = format!("[{}]", documents.join(","));
-            writeln!(out, "{}", indent(&text)).context("write to standard output")?;
+            writeln!(out, "{}", indent_json(&text, "    ")).context("write to standard output")?;
         }
         Some("json") => {
             let documents: Vec<&str> =
@@ -54,64 +55,4 @@ pub(crate) fn print_found(found: &Lookup, format: Option<&str>) -> Result<i32> {
         let _ = writeln!(stderr(), "{problem}");
     }
     Ok(i32::from(!found.problems.is_empty()))
-}
-
-/// Indents a JSON text by four blanks a level; everything else stays as it was written.
-fn indent(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() * 2);
-    let mut depth = 0usize;
-    let mut in_string = false;
-    let mut escaped = false;
-    let mut opened = false;
-    let line = |out: &mut String, depth: usize| {
-        out.push('\n');
-        out.extend(std::iter::repeat_n(' ', depth * 4));
-    };
-    for c in text.chars() {
-        if in_string {
-            out.push(c);
-            in_string = escaped || c != '"';
-            escaped = !escaped && c == '\\';
-            continue;
-        }
-        if c.is_whitespace() {
-            continue;
-        }
-        if opened && !matches!(c, ']' | '}') {
-            line(&mut out, depth);
-        }
-        match c {
-            '{' | '[' => depth += 1,
-            '}' | ']' => {
-                depth = depth.saturating_sub(1);
-                if !opened {
-                    line(&mut out, depth);
-                }
-            }
-            _ => {}
-        }
-        opened = matches!(c, '{' | '[');
-        in_string = c == '"';
-        out.push(c);
-        match c {
-            ',' => line(&mut out, depth),
-            ':' => out.push(' '),
-            _ => {}
-        }
-    }
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::indent;
-
-    #[test]
-    fn documents_are_indented_and_otherwise_untouched() {
-        assert_eq!(
-            indent(r#"[{"a":[],"b":{},"c":[1,"x: {\",}"],"d":1.0}]"#),
-            "[\n    {\n        \"a\": [],\n        \"b\": {},\n        \"c\": [\n            1,\n            \"x: {\\\",}\"\n        ],\n        \"d\": 1.0\n    }\n]"
-        );
-        assert_eq!(indent("[]"), "[]");
-    }
 }

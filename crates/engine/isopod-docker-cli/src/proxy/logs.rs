@@ -4,9 +4,9 @@ use std::io::Write;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use isopod_client::api::proxy::ProxyAction;
-use isopod_command::output::sanitize;
+use isopod_command::output::{sanitize, wants_json};
 use isopod_proxy::parent::LogLine;
 
 use super::perform;
@@ -43,11 +43,7 @@ pub(super) static LOGS: Command = Command {
 };
 
 async fn logs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let is_json = match flags.get("format").or(flags.get("output")) {
-        None | Some("text") => false,
-        Some("json") => true,
-        Some(other) => bail!("unknown format {other:?}: use text or json"),
-    };
+    let is_json = wants_json(&flags)?;
     let mut tail =
         flags.int("tail").and_then(|it| usize::try_from(it).ok()).unwrap_or(DEFAULT_TAIL);
     let has_filter = flags.on("errors") || !flags.operands.is_empty();

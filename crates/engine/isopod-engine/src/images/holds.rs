@@ -4,10 +4,11 @@
 //! pulled is never held, since it can be pulled again.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use isopod_base::files::optional;
 use isopod_images::{Image, Images};
 use isopod_journal::Journal;
 use serde::Deserialize;
@@ -121,10 +122,7 @@ fn read_hold_file(path: &Path) -> io::Result<HoldFile> {
 
 /// Lists the clusters' files. A machine without a cluster has no such directory.
 fn hold_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match std::fs::read_dir(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed?,
-    };
+    let Some(entries) = optional(std::fs::read_dir(directory))? else { return Ok(Vec::new()) };
 
     let mut paths = Vec::new();
     for entry in entries {

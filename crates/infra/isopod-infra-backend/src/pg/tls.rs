@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use isopod_tls::CheckedCertificate;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
 use super::options::Keywords;
 use crate::BackendError;
@@ -66,7 +64,7 @@ impl Tls {
             Verification::Chain => {
                 let verifier = isopod_tls::trusting(self.roots()?, isopod_tls::provider())?;
                 let mut config = isopod_tls::client_of_any(identity)?;
-                config.dangerous().set_certificate_verifier(Arc::new(AnyName(verifier)));
+                config.dangerous().set_certificate_verifier(Arc::new(for_any_name(verifier)));
                 config
             }
         };
@@ -83,45 +81,13 @@ impl Tls {
 }
 
 /// Accepts a certificate for any name. The inner verifier checks the name only after the chain.
-#[derive(Debug)]
-struct AnyName(Arc<dyn ServerCertVerifier>);
-
-impl ServerCertVerifier for AnyName {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        match self.0.verify_server_cert(certificate, intermediates, name, ocsp_response, now) {
+fn for_any_name(inner: Arc<dyn ServerCertVerifier>) -> CheckedCertificate {
+    CheckedCertificate::new(Box::new(move |certificate, intermediates, name, now| {
+        match inner.verify_server_cert(certificate, intermediates, name, &[], now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            outcome => outcome,
+            )) => Ok(()),
+            outcome => outcome.map(drop),
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
+    }))
 }

@@ -92,10 +92,12 @@ impl Session<'_> {
     /// Names the stored variables that the saved record of an application lacks, or has with another value.
     fn plan_variables(&self, record: &Path, outline: &mut Outline) -> Result<()> {
         let name = record.file_name().unwrap_or_default().to_string_lossy();
-        // Variables that cannot be read are no loss, and the restore may be meant to repair them.
-        let Ok(Some(present)) = self.engine.run(self.engine.client.apps().variables(&name)) else {
-            return Ok(());
+        let present = match self.engine.run(self.engine.client.apps().variables(&name)) {
+            // Damaged variables are no loss, and the restore may be meant to repair them.
+            Err(error) if error.status() == Some(500) => None,
+            present => present?,
         };
+        let Some(present) = present else { return Ok(()) };
         let saved = self.engine_record(&name)?.variables;
 
         let mut lost = BTreeSet::new();

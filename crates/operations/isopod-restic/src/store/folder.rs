@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use isopod_base::files::optional;
 
 use super::{Store, parents, temporary_name};
 
@@ -27,9 +28,8 @@ impl Store for Folder {
     }
 
     fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
-        let entries = match fs::read_dir(self.root.join(directory)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
+        let Some(entries) = optional(fs::read_dir(self.root.join(directory)))? else {
+            return Ok(Vec::new());
         };
 
         let mut files = Vec::new();

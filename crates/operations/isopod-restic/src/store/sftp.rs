@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use isopod_base::files::optional;
 use isopod_base::lock;
 use russh_sftp::client::error::Error as SftpError;
 use russh_sftp::client::{Config, RawSftpSession};
@@ -280,9 +281,8 @@ impl Store for Sftp {
     }
 
     fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
-        let entries = match self.run(self.read_directory(directory)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
+        let Some(entries) = optional(self.run(self.read_directory(directory)))? else {
+            return Ok(Vec::new());
         };
 
         let mut files = Vec::new();

@@ -108,6 +108,15 @@ pub fn print_rows(columns: &Columns, listing: &Listing, rows: &[Value]) -> Resul
     stdout().write_all(text.as_bytes()).map_err(OutputError::Write)
 }
 
+/// Reports whether `--output` or `--format` asks for JSON, in a command that has no templates.
+pub fn wants_json(flags: &crate::Parsed) -> Result<bool> {
+    match flags.get("output").or(flags.get("format")) {
+        None | Some("" | "table" | "text") => Ok(false),
+        Some("json") => Ok(true),
+        Some(other) => Err(OutputError::Format(other.to_owned())),
+    }
+}
+
 /// Prints one indented JSON document, for `-o json`.
 pub fn print_json(value: &impl Serialize) -> Result<()> {
     let text = serde_json::to_string_pretty(value).map_err(OutputError::Encode)?;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
+use isopod_base::{Backoff, stored};
 use serde::{Deserialize, Serialize};
 
 use super::private::Authority;
@@ -136,15 +136,7 @@ pub(super) fn fallback_key(host: &str) -> String {
 impl State {
     /// Reads a stored state.
     pub fn from_json(bytes: &[u8]) -> Result<Self, Cause> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            version: u32,
-        }
-        if serde_json::from_slice::<Versioned>(bytes)?.version > VERSION {
-            return Err("it was written by a newer isopod; upgrade this one".into());
-        }
-
-        let mut state: Self = serde_json::from_slice(bytes)?;
+        let mut state: Self = stored::decode(bytes, VERSION)?;
         state.migrate(serde_json::from_slice(bytes)?);
         Ok(state)
     }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
+use isopod_base::stored;
 use isopod_client::api::apps::{
     Application, RECORD_FILE, Release, Source, VARIABLES_FILE, VERSION, Variable, VariableChanges,
     Variables,
@@ -209,17 +210,8 @@ fn read_file<T: DeserializeOwned>(
     read: impl Fn(&Path) -> Result<Option<Vec<u8>>>,
     name: &str,
 ) -> Result<Option<T>> {
-    #[derive(Deserialize)]
-    struct Header {
-        version: u32,
-    }
-
     let Some(json) = read(Path::new(name))? else { return Ok(None) };
-    // The parser's message may quote a secret.
-    let damaged = || format!("the saved {name} is damaged");
-    let Header { version } = serde_json::from_slice(&json).ok().with_context(damaged)?;
-    ensure!(version <= VERSION, "the saved {name} was written by a newer isopod: upgrade this one");
-    serde_json::from_slice(&json).ok().with_context(damaged)
+    stored::decode(&json, VERSION).with_context(|| format!("cannot read the saved {name}"))
 }
 
 #[cfg(test)]

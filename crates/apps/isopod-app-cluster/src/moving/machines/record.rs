@@ -10,7 +10,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::DirBuilder;
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +17,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_move::mover::Progress;
 use isopod_app_move::verdict::Verdict;
 use isopod_app_move::{Kind, Phase};
-use isopod_base::files::sync_directory;
+use isopod_base::files::{self, sync_directory};
 use isopod_client::api::apps::{DIRECTORY, MOVE_FILE};
 use isopod_kube_join::state;
 use serde::{Deserialize, Serialize};
@@ -176,7 +175,7 @@ impl Files {
 
     pub(super) fn remove_login(&self) -> Result<()> {
         let paths = [self.key(), self.public_key(), self.known_hosts(), self.abandoned()];
-        paths.iter().try_for_each(|path| remove_file(path))
+        Ok(paths.iter().try_for_each(|path| files::remove(path))?)
     }
 
     pub(super) fn incoming(&self) -> Result<Option<Incoming>> {
@@ -185,12 +184,12 @@ impl Files {
 
     /// The move by which the application has once left is no longer the latest.
     pub(super) fn save_incoming(&self, incoming: &Incoming) -> Result<()> {
-        remove_file(&self.last_move())?;
+        files::remove(&self.last_move())?;
         Ok(state::write(&self.incoming_path(), incoming)?)
     }
 
     pub(super) fn remove_incoming(&self) -> Result<()> {
-        remove_file(&self.incoming_path())
+        Ok(files::remove(&self.incoming_path())?)
     }
 
     fn last_move(&self) -> PathBuf {
@@ -199,12 +198,5 @@ impl Files {
 
     fn incoming_path(&self) -> PathBuf {
         self.0.join("incoming.json")
-    }
-}
-
-fn remove_file(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot delete {}", path.display())),
     }
 }

@@ -1,6 +1,5 @@
 //! The CAs in a server's directory. Each change can be repeated after a crash at any point.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_base::files::{self, FileError, ignore_missing};
@@ -61,11 +60,7 @@ impl CaFiles {
     }
 
     pub(super) fn read(&self, name: &str) -> Result<Option<String>> {
-        let path = self.path(name);
-        match std::fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => Ok(Some(read.map_err(FileError::at("read", &path))?)),
-        }
+        Ok(files::read_text(&self.path(name))?)
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -1,7 +1,6 @@
 //! One DRBD 8.4 resource, through `drbdsetup` and `/proc/drbd`. No configuration file is involved.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -110,10 +109,7 @@ pub(crate) fn check_module() -> Result<()> {
 }
 
 pub(super) fn read_optional(path: &Path) -> Result<Option<String>> {
-    match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(at("read", path)),
-    }
+    files::optional(fs::read_to_string(path)).map_err(at("read", path))
 }
 
 impl Drbd {

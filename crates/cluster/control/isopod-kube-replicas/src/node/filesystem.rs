@@ -3,10 +3,11 @@
 //! `open`, `serve` and `unmount` block for as long as the DRBD device is frozen. `withdraw` never does.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use isopod_base::files::ignore_missing;
 use isopod_sys::requests::{self, RESIZE_EXT4};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
@@ -73,7 +74,7 @@ impl Filesystem {
             match state {
                 VolumeState::Requested => create_volume(&path).map_err(at("create", &path))?,
                 VolumeState::Released => {
-                    unless_missing(fs::remove_dir_all(&path)).map_err(at("delete", &path))?;
+                    ignore_missing(fs::remove_dir_all(&path)).map_err(at("delete", &path))?;
                 }
                 VolumeState::Created | VolumeState::Published => continue,
             }
@@ -111,7 +112,7 @@ impl Filesystem {
             }
         }
         // This also ends the copies of the mount in other processes' namespaces.
-        unless_missing(fs::remove_dir(&self.mount_point)).map_err(at("delete", &self.mount_point))
+        ignore_missing(fs::remove_dir(&self.mount_point)).map_err(at("delete", &self.mount_point))
     }
 
     /// Formats the device if it is blank, checks it, and mounts it.
@@ -160,7 +161,7 @@ impl Filesystem {
             return Ok(());
         }
         let temporary = self.link.with_extension("new");
-        unless_missing(fs::remove_file(&temporary))
+        ignore_missing(fs::remove_file(&temporary))
             .and_then(|()| symlink(target, &temporary))
             .and_then(|()| fs::rename(&temporary, &self.link))
             .map_err(at("replace", &self.link))
@@ -205,8 +206,4 @@ fn has_superblock(device: &Path) -> Result<bool> {
     let file = File::open(device).map_err(at("open", device))?;
     file.read_exact_at(&mut magic, MAGIC_OFFSET).map_err(at("read", device))?;
     Ok(magic == MAGIC)
-}
-
-fn unless_missing(removal: io::Result<()>) -> io::Result<()> {
-    removal.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -6,7 +6,7 @@ mod ingresses;
 use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
 use isopod_base::times::Timestamp;
-use isopod_command::output::{print_json, sanitize};
+use isopod_command::output::{print_json, sanitize, wants_json};
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_diagnosis::Report;
 use isopod_http::Url;
@@ -65,11 +65,7 @@ async fn report(session: Session) -> Result<()> {
 }
 
 async fn explain(session: Session) -> Result<()> {
-    let is_json = match session.flags.get("output") {
-        None => false,
-        Some("json") => true,
-        Some(other) => bail!("invalid output {other:?}: expected json"),
-    };
+    let is_json = wants_json(&session.flags)?;
     let namespace = session.flags.get("namespace");
     let reports = match &session.flags.operands[..] {
         [] => {

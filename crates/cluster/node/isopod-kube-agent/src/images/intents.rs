@@ -54,10 +54,7 @@ impl Intents {
     }
 
     fn list(&self) -> io::Result<Vec<(PathBuf, Intent)>> {
-        let entries = match fs::read_dir(&self.0) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
+        let Some(entries) = files::optional(fs::read_dir(&self.0))? else { return Ok(Vec::new()) };
 
         let mut intents = Vec::new();
         for entry in entries {

@@ -1,12 +1,13 @@
 //! The CSI drivers on the node, which announce themselves with a socket in `plugins_registry`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use isopod_base::files::optional;
 use isopod_base::{Backoff, lock};
 use isopod_kube_client::{Informer, Key, Patch, Query, Resource};
 use isopod_kube_types::storage::{
@@ -182,18 +183,12 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
 }
 
 fn sockets(directory: &Path) -> io::Result<Vec<Socket>> {
-    let entries = match std::fs::read_dir(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
+    let Some(entries) = optional(std::fs::read_dir(directory))? else { return Ok(Vec::new()) };
 
     let mut sockets = Vec::new();
     for entry in entries {
         let entry = entry?;
-        let metadata = match entry.metadata() {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            metadata => metadata?,
-        };
+        let Some(metadata) = optional(entry.metadata())? else { continue };
         if metadata.file_type().is_socket() {
             sockets.push(Socket {
                 path: entry.path(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::StreamExt;
-use isopod_command::output::{align, print_json, sanitize, stderr, stdout};
+use isopod_command::output::{align, print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Flag, Group, Operands, Parsed, boolean, text, typed};
 use isopod_kube_addons::IngressQuestion;
 use isopod_kube_client::Client;
@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 pub(super) use self::certificates::{AUTHORITY, CERTIFICATE, RENEW};
 pub(super) use self::maintenance::MAINTENANCE;
-use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, say, wants_json};
+use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, say};
 use crate::Action;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,11 +3,10 @@
 //! If the restore is interrupted, the next attempt reads the note to learn what it must start again.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
-use isopod_base::Digest;
+use anyhow::{Result, ensure};
+use isopod_base::{Digest, files, stored};
 use isopod_kube_workload::label_value;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,12 +43,7 @@ impl Stopped {
     pub(super) fn read(project: &str) -> Result<Self> {
         let path =
             crate::state::data_root().join(format!("backup/stopped-{}.json", label_value(project)));
-        let context = || format!("cannot read {}", path.display());
-        let note = match std::fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Self::default(),
-            json => serde_json::from_slice(&json.with_context(context)?).with_context(context)?,
-        };
-        ensure!(note.version <= VERSION, "{}: a newer isopod wrote it", context());
+        let note: Self = stored::read(&path, VERSION)?.unwrap_or_default();
         Ok(Self { path, version: VERSION, ..note })
     }
 
@@ -94,9 +88,6 @@ impl Stopped {
     }
 
     pub(crate) fn remove(&self) -> Result<()> {
-        match std::fs::remove_file(&self.path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.with_context(|| format!("cannot remove {}", self.path.display())),
-        }
+        Ok(files::remove(&self.path)?)
     }
 }
