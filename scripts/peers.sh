@@ -9,6 +9,9 @@ use_kubernetes
 use_current_dockerd
 use_sudo_rs
 
+export ISOPOD_GITEA="$target/gitea/bin/gitea"
+[ -x "$ISOPOD_GITEA" ] || micromamba create --yes --quiet --prefix "$target/gitea" --channel conda-forge gitea
+
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
 if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org/hashicorp/aws" ]; then

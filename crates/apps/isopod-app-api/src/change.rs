@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::upload::Up;
-use crate::{CheckpointId, CreateFork, Restore, TakeCheckpoint};
+use crate::{CheckpointId, CreateFork, Fetch, Restore, TakeCheckpoint};
 
 /// A change of one application.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -72,6 +72,8 @@ pub struct Checkout {
 pub enum Change {
     /// Deploys files that were uploaded.
     Up(Box<Up>),
+    /// Deploys the newest commit of the linked branch or pull request, or removes a closed one's preview.
+    Fetch(Fetch),
     /// Makes a release on the engine, of a project that the client has loaded and built.
     Deploy(Box<Deploy>),
     /// Returns to an earlier release.
@@ -277,6 +279,7 @@ impl Change {
     /// The names of the kinds.
     pub const KINDS: &[&str] = &[
         "up",
+        "fetch",
         "deploy",
         "rollback",
         "set_variables",
@@ -301,6 +304,7 @@ impl Change {
     pub fn command(&self) -> &'static str {
         match self {
             Self::Up(_) | Self::Deploy(_) => "up",
+            Self::Fetch(_) => "site git deploy",
             Self::Rollback(Rollback { data: true, .. }) => "rollback --data",
             Self::Rollback(_) | Self::Cancel => "rollback",
             Self::SetVariables(_) => "env",
@@ -319,13 +323,16 @@ impl Change {
         }
     }
 
-    /// Like [`Self::command`], and a promotion names its source.
+    /// Like [`Self::command`], and a promotion or an approval names its source.
     #[must_use]
     pub fn describe(&self) -> String {
         let promotion = if let Self::Up(terms) = self { terms.promotion.as_ref() } else { None };
-        match promotion {
-            Some(from) => format!("promote {} release {}", from.application, from.release),
-            None => self.command().to_owned(),
+        match (promotion, self) {
+            (Some(from), _) => format!("promote {} release {}", from.application, from.release),
+            (_, Self::Fetch(Fetch { approved: Some(commit), .. })) => {
+                format!("{} --approve {commit}", self.command())
+            }
+            _ => self.command().to_owned(),
         }
     }
 
@@ -339,6 +346,7 @@ impl Change {
             | Self::Restart(Restart { services, .. })
             | Self::Down(Down { services, .. }) => services,
             Self::Up(_)
+            | Self::Fetch(_)
             | Self::Deploy(_)
             | Self::SetVariables(_)
             | Self::Scale(_)
@@ -361,6 +369,7 @@ impl Change {
         matches!(
             self,
             Self::Up(_)
+                | Self::Fetch(_)
                 | Self::Deploy(_)
                 | Self::Rollback(_)
                 | Self::SetVariables(_)

@@ -13,12 +13,14 @@
 //! ```
 
 mod access;
+mod audit;
 mod backup;
 mod caller;
 mod change;
 mod checkpoint;
 mod event;
 mod fork;
+mod git;
 mod health;
 mod problem;
 mod promotion;
@@ -27,6 +29,7 @@ pub mod timeline;
 pub mod upload;
 
 pub use access::{Exposure, NewToken, SiteDomain, Token, TokenSecret};
+pub use audit::{AuditEntry, AuditLog, AuditQuery};
 pub use backup::{BackupSummary, Restore};
 pub use caller::{CALLER_HEADER, Caller, Role};
 pub use change::{
@@ -36,6 +39,7 @@ pub use change::{
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use fork::CreateFork;
+pub use git::{Fetch, GitHost, GitLink, NewGitLink, Occasion, Webhook};
 pub use health::{AppHealth, HealthFault, HealthState};
 pub use problem::{Code, Problem};
 pub use promotion::{Image, ImageList, Promotion};

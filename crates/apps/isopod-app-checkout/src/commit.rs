@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use isopod_app::Commit;
 use isopod_compose_files::is_placeholder;
 
@@ -80,27 +80,39 @@ impl Provenance {
             Self::Sent(_) => return Ok(Lineage::default()),
             Self::Uploaded(upload) => return Ok(upload.lineage.clone()),
         }
-        let lines = |words: &[&str]| git::ask(directory, words).map(Option::unwrap_or_default);
-
-        let mut lineage = Lineage::default();
-        // The history of a shallow clone, as CI makes them, ends anywhere.
-        if lines(&["rev-parse", "--is-shallow-repository"])?.trim() == "false" {
-            let count = format!("--max-count={ANCESTORS_MAX}");
-            let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
-            lineage.ancestors = lines(&["rev-list", &count, "HEAD"])?.lines().map(short).collect();
-            let root = lines(&["rev-list", "--first-parent", "--max-parents=0", "HEAD"])?;
-            root.trim().clone_into(&mut lineage.root);
-        }
+        let mut lineage = history(directory, "HEAD")?;
 
         let inside = files.iter().filter_map(|file| file.strip_prefix(directory).ok()?.to_str());
         let query = Vec::from_iter(
             ["--literal-pathspecs", "ls-files", "-z", "--others", "--"].into_iter().chain(inside),
         );
-        let untracked = lines(&query)?;
+        let untracked = git::ask(directory, &query)?.unwrap_or_default();
         let untracked = untracked.split_terminator('\0').map(|path| directory.join(path));
         lineage.untracked = untracked.filter(|path| files.contains(path)).collect();
         Ok(lineage)
     }
+}
+
+/// Returns a commit of one of the server's own repositories, and its place in the history.
+pub fn trace_fetched(repository: &Path, id: &str) -> Result<(Commit, Lineage)> {
+    let text = git::ask(repository, &[&COMMIT_QUERY[..], &[id, "--"]].concat())?;
+    let text = text.context("the fetched commit is gone")?;
+    let lineage = history(repository, id)?;
+    Ok((Commit { root: lineage.root.clone(), ..parse_commit(&text) }, lineage))
+}
+
+fn history(directory: &Path, commit: &str) -> Result<Lineage> {
+    let lines = |words: &[&str]| git::ask(directory, words).map(Option::unwrap_or_default);
+    // The history of a shallow clone, as CI makes them, ends anywhere.
+    if lines(&["rev-parse", "--is-shallow-repository"])?.trim() != "false" {
+        return Ok(Lineage::default());
+    }
+
+    let count = format!("--max-count={ANCESTORS_MAX}");
+    let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
+    let ancestors = lines(&["rev-list", &count, commit])?.lines().map(short).collect();
+    let root = lines(&["rev-list", "--first-parent", "--max-parents=0", commit])?;
+    Ok(Lineage { root: root.trim().to_owned(), ancestors, untracked: BTreeSet::new() })
 }
 
 /// Reports whether Git tracks files at a path below a checkout's directory, apart from those that only

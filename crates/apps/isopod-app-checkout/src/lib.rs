@@ -18,7 +18,9 @@ mod received;
 #[cfg(test)]
 mod tests;
 
-pub use commit::{COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit};
+pub use commit::{
+    COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit, trace_fetched,
+};
 pub use parcel::{Loaded, Parcel};
 pub use promotion::promoted_image;
 pub use received::Upload;

@@ -4,7 +4,7 @@ use anyhow::Result;
 use isopod_app_api::{Change, Request, SetVariables};
 use isopod_app_commands::ensure_success;
 use isopod_app_server::Releaser;
-use isopod_client::api::apps::parent_of;
+use isopod_client::api::apps::inherits_from;
 use isopod_compose_executor::ProjectFiles;
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
@@ -31,7 +31,7 @@ pub(super) async fn generate(
         return Ok(());
     }
 
-    let parent = parent_of(name);
+    let parent = inherits_from(name);
     let previews = parent.is_some();
     let terms = SetVariables { generate, previews, no_release: true, ..SetVariables::default() };
     let request = site.request(Change::SetVariables(terms.into()));

@@ -1,15 +1,17 @@
 //! `up` in the site's worker, for files that a client has uploaded.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use anyhow::{Result, bail};
 use isopod_app_api::upload::{ProjectChoice, Up};
-use isopod_app_api::{Code, Problem, Role, Scope};
+use isopod_app_api::{Change, Code, Problem, Role, Scope};
 use isopod_app_commands::flags::lookup;
 use isopod_app_server::{Deployment, problem_of};
 use isopod_cli_extension::engine::config_directory;
 use isopod_client::Client;
+use isopod_client::api::apps::{PullRequest, StoredVariables};
 use isopod_compose_executor::{ProjectFiles, ProjectLookup};
 use isopod_docker_cli::args::{Parsed, reparse};
 use isopod_docker_cli::session::{Exit, Session};
@@ -31,22 +33,8 @@ async fn deploy(mut deployment: Deployment<'_>, has_cluster_part: bool) -> Resul
     session.is_host_named = true;
     session.has_cluster_part = has_cluster_part;
 
-    let flags = up::as_deployment(&flags_of(&deployment)?)?;
-    let Deployment { upload, releaser, top, caller, request, .. } = &mut deployment;
-    let mut checked = None;
-    if caller.role != Role::Admin {
-        // A file that only the release could read might make it load another project than the checks.
-        upload.shell.root = Some(top.to_owned());
-        let lookup =
-            ProjectLookup { shell: Some(upload.shell.clone()), ..lookup(&flags, &flags.operands) };
-        let files = ProjectFiles::read(&lookup, None);
-        // The checks must see the values that the release will get.
-        passwords::generate(&session, &flags, &files, Some(*releaser)).await?;
-        cluster::refresh_variables(&session, &flags, &request.application).await?;
-        let loaded = files.load_on(&session.client).await?;
-        pushed::check_limits(&session, &loaded.found.project, top).await?;
-        checked = Some(loaded.source.stored);
-    }
+    let (flags, checked) = check(&session, &mut deployment).await?;
+    let Deployment { upload, releaser, .. } = &deployment;
 
     let origin = Origin::Uploaded(Uploaded {
         upload,
@@ -68,9 +56,49 @@ async fn deploy(mut deployment: Deployment<'_>, has_cluster_part: bool) -> Resul
     }
 }
 
+/// Returns the flags of the release. For a project that has limits, it checks those, and also returns the
+/// variables with which it did so.
+async fn check(
+    session: &Session,
+    deployment: &mut Deployment<'_>,
+) -> Result<(Parsed, Option<StoredVariables>)> {
+    let Deployment { request, terms, top, releaser, .. } = *deployment;
+    let files = Vec::from_iter(terms.project.files.iter().map(|name| top.join(name)));
+    let mut flags = up::as_deployment(&flags_of(deployment, &files)?)?;
+    // The code comes from a Git host, whoever asks for it.
+    let is_fetched = matches!(request.change, Change::Fetch(_));
+    if deployment.caller.role == Role::Admin && !is_fetched {
+        return Ok((flags, None));
+    }
+
+    // A file that only the release could read might make it load another project than the checks.
+    deployment.upload.shell.root = Some(top.to_owned());
+    let read = |flags: &Parsed| {
+        let shell = Some(deployment.upload.shell.clone());
+        ProjectFiles::read(&ProjectLookup { shell, ..lookup(flags, &flags.operands) }, None)
+    };
+    // The checks must see the values that the release will get.
+    let files = read(&flags);
+    passwords::generate(session, &flags, &files, Some(releaser)).await?;
+    cluster::refresh_variables(session, &flags, &request.application).await?;
+    let mut loaded = files.load_on(&session.client).await?;
+
+    if let Some(pull) = PullRequest::of(&request.application).filter(|_| is_fetched) {
+        let label = format!("pr-{}", pull.number);
+        let files = pushed::preview_files(&loaded.found.project, &label, top)?;
+        flags = up::as_deployment(&flags_of(deployment, &files)?)?;
+        loaded = read(&flags).load_on(&session.client).await?;
+    }
+    pushed::check_limits(session, &loaded.found.project, top).await?;
+    Ok((flags, Some(loaded.source.stored)))
+}
+
 /// Returns the flags that mean the same as a request. The code of `up` is shared with `compose up`,
 /// and reads those.
-fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<Parsed> {
+fn flags_of(
+    Deployment { request, terms, top, .. }: &Deployment<'_>,
+    files: &[PathBuf],
+) -> Result<Parsed> {
     let Up {
         source: _,
         origin: _,
@@ -106,7 +134,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
         working_directory,
         start_directory,
         project_directory,
-        files,
+        files: _,
         env_files,
         profiles,
         variables: _,
@@ -115,7 +143,7 @@ fn flags_of(Deployment { request, terms, top, .. }: &Deployment<'_>) -> Result<P
     let path = |name: &String| top.join(name).display().to_string();
 
     let mut flags = Flags(vec![format!("--project-name={}", request.application)]);
-    flags.add("file", files.iter().map(path));
+    flags.add("file", files.iter().map(|file| file.display()));
     flags.add("env-file", env_files.iter().map(path));
     flags.add("project-directory", project_directory.iter().map(path));
     flags.add("profile", profiles);

@@ -1,11 +1,18 @@
-//! The calls about the API's domain and its tokens.
+//! The calls about the ways in: the API's domain, its tokens, the linked repositories and the audit log.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::Method;
-use isopod_app_api::{Exposure, NewToken, SiteDomain, Token, TokenSecret};
+use isopod_app_api::{
+    AuditLog, AuditQuery, Exposure, GitLink, NewGitLink, NewToken, SiteDomain, Token, TokenSecret,
+    Webhook,
+};
 use isopod_base::percent;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::{Client, Error, read};
+use crate::{Client, Error, query_of, read};
 
 /// The facts that a request needs if it goes through the server's proxy.
 pub struct Login {
@@ -23,9 +30,7 @@ impl Client<'_> {
 
     /// Has the proxy serve the API at a domain, or at none.
     pub async fn expose(&self, domain: Option<String>) -> Result<Exposure, Error> {
-        let body = serde_json::to_vec(&SiteDomain { domain })?;
-        let response = self.send(Method::PUT, "/v1/domain", body.into()).await?;
-        Ok(serde_json::from_slice(&read(response).await?)?)
+        self.exchange(Method::PUT, "/v1/domain", &SiteDomain { domain }).await
     }
 
     /// Lists the tokens.
@@ -35,13 +40,47 @@ impl Client<'_> {
 
     /// Creates a token.
     pub async fn add_token(&self, request: &NewToken) -> Result<TokenSecret, Error> {
-        let response = self.send(Method::POST, "/v1/tokens", serde_json::to_vec(request)?.into());
-        Ok(serde_json::from_slice(&read(response.await?).await?)?)
+        self.exchange(Method::POST, "/v1/tokens", request).await
     }
 
     /// Removes a token.
     pub async fn remove_token(&self, name: &str) -> Result<(), Error> {
         let path = format!("/v1/tokens/{}", percent::encode(name, b""));
         self.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
+    }
+
+    /// Lists the linked repositories, by application.
+    pub async fn git_links(&self) -> Result<BTreeMap<String, GitLink>, Error> {
+        self.get("/v1/git").await
+    }
+
+    /// Links an application to a repository.
+    pub async fn link(&self, name: &str, request: &NewGitLink) -> Result<Webhook, Error> {
+        let path = format!("/v1/git/{}", percent::encode(name, b""));
+        self.exchange(Method::PUT, &path, request).await
+    }
+
+    /// Removes an application's link.
+    pub async fn unlink(&self, name: &str) -> Result<(), Error> {
+        let path = format!("/v1/git/{}", percent::encode(name, b""));
+        self.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
+    }
+
+    /// Reads the end of the audit log.
+    pub async fn audit(&self, query: AuditQuery) -> Result<AuditLog, Error> {
+        let AuditQuery { application, until, limit } = query;
+        let limit = limit.map(|it| it.to_string());
+        let values = [("application", application), ("until", until), ("limit", limit)];
+        self.get(&format!("/v1/audit{}", query_of(values))).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        document: &impl Serialize,
+    ) -> Result<T, Error> {
+        let response = self.send(method, path, serde_json::to_vec(document)?.into()).await?;
+        Ok(serde_json::from_slice(&read(response).await?)?)
     }
 }

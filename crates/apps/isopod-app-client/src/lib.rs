@@ -259,13 +259,16 @@ fn path(name: &str, route: &str, scope: &Scope) -> String {
 
 fn query(scope: &Scope) -> String {
     let Scope { cluster, namespace, kubeconfig, context, existing } = scope.clone();
-    let values = [
+    query_of([
         ("cluster", cluster.map(|it| it.to_string())),
         ("namespace", namespace),
         ("kubeconfig", kubeconfig),
         ("context", context),
         ("existing", existing.map(|it| it.to_string())),
-    ];
+    ])
+}
+
+fn query_of<const N: usize>(values: [(&str, Option<String>); N]) -> String {
     let pair = |(name, value): (&str, Option<String>)| {
         Some(format!("{name}={}", percent::encode(value?, b"")))
     };

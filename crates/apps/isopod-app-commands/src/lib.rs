@@ -30,7 +30,7 @@ pub mod trash;
 pub mod upload;
 pub mod variables;
 
-pub use site::{Backend, Site, ensure_success};
+pub use site::{Backend, Site, ensure_success, print_event};
 
 /// A command without its action, which a program adds by `with_action`.
 pub type Description = isopod_command::Command<(), ()>;

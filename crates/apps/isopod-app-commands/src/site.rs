@@ -68,7 +68,7 @@ impl<'a, B: Backend> Site<'a, B> {
 
     /// Returns the names of the variables that it gets. A preview gets those for its application's previews.
     pub async fn variable_names(&self) -> Result<Vec<String>> {
-        let parent = isopod_app::parent_of(&self.name);
+        let parent = isopod_app::inherits_from(&self.name);
         let all = self.backend.variables(parent.unwrap_or(&self.name), parent.is_some()).await?;
         Ok(all.into_iter().map(|variable| variable.name).collect())
     }
@@ -109,7 +109,7 @@ impl<'a, B: Backend> Site<'a, B> {
         let is_quiet = progress(self.flags) == Some("quiet");
         let mut printed = Ok(());
         let mut on_event = |event: &Event| {
-            if let Err(error) = print(event, is_quiet) {
+            if let Err(error) = print_event(event, is_quiet) {
                 printed = Err(error);
             }
         };
@@ -129,7 +129,8 @@ pub fn ensure_success(mut verdict: Verdict) -> Result<Verdict> {
     })
 }
 
-fn print(Event { kind, text, .. }: &Event, is_quiet: bool) -> std::io::Result<()> {
+/// Prints an event of an operation.
+pub fn print_event(Event { kind, text, .. }: &Event, is_quiet: bool) -> std::io::Result<()> {
     match kind {
         EventKind::Output => return write!(stdout(), "{text}"),
         EventKind::Waiting | EventKind::Warning | EventKind::Gap => warn(text),

@@ -91,7 +91,7 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         // Only a push applies the rules for previews.
         Change::Up(_) if parent_of(&request.application).is_some() => return Level::Admin,
         // The worker checks these files itself.
-        Change::Up(_) => false,
+        Change::Up(_) | Change::Fetch(_) => false,
         Change::Deploy(_) => true,
         Change::SetVariables(terms) => terms.stand_in.is_some(),
         Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,

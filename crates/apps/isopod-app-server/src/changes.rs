@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use isopod_app::{Variable, VariableChanges, VariableUpdate};
+use isopod_app::{PullRequest, Variable, VariableChanges, VariableUpdate, parent_of};
 use isopod_app_api::{
-    Caller, Change, Checkout, Code, Problem, Request, Role, SetVariables, is_variable_name,
+    Caller, Change, Checkout, Code, Problem, Request, Role, Scope, SetVariables, is_variable_name,
 };
 use isopod_base::times::Timestamp;
 use isopod_compose::MAX_SCALE;
@@ -41,6 +41,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
             (true, false)
         }
         Change::SetVariables(_)
+        | Change::Fetch(_)
         | Change::Backup
         | Change::Scale(_)
         | Change::RunJob(_)
@@ -62,6 +63,20 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         Change::Up(terms) => {
             terms.promotion.iter().try_for_each(|from| check_name(&from.application))?;
             return uploads::check_terms(terms);
+        }
+        Change::Fetch(terms) => {
+            let pull = PullRequest::of(&request.application);
+            if pull.is_none() && parent_of(&request.application).is_some() {
+                return invalid(
+                    "only an application or a pull request has a repository".to_owned(),
+                );
+            }
+            if terms.approved.is_some() && !pull.is_some_and(|it| it.is_guest) {
+                return invalid("only a guest's pull request takes an approval".to_owned());
+            }
+            if request.scope != Scope::default() {
+                return invalid("fetch takes no scope".to_owned());
+            }
         }
         Change::Fork(terms) => return forks::parse(&request.application, terms).map(drop),
         Change::SetVariables(terms) => {
@@ -130,9 +145,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
 /// Returns the application of a request on the cluster, or `None` if it belongs to the engine.
 pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnCluster>> {
     let effect = match &request.change {
-        Change::Up(_) | Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => {
-            Effect::Starts
-        }
+        Change::Up(_)
+        | Change::Fetch(_)
+        | Change::Deploy(_)
+        | Change::SetVariables(_)
+        | Change::Scale(_) => Effect::Starts,
         Change::Down(_) => Effect::Removes,
         Change::Undelete(entry) => {
             return search.find_trashed(&request.application, &entry.id, Effect::Starts).await;

@@ -31,6 +31,7 @@ pub(crate) async fn attend(queue: Arc<Queue>) -> Infallible {
     tokio::select! {
         never = repeat(INTERVAL, "take the hourly checkpoints", async || take_due(&queue, &mut attempts).await) => never,
         never = repeat(INTERVAL, "thin the checkpoints", async || thin(data_root).await) => never,
+        never = repeat(crate::git::POLL_INTERVAL, "look at the Git hosts", async || crate::git::poll(&queue).await) => never,
         never = repeat(FORK_INTERVAL, "delete a fork", async || crate::forks::expire(&queue).await) => never,
         never = repeat(PAUSE_CHECK_INTERVAL, "end a pause", async || Ok(checkpoints::end_abandoned_pauses(directories(data_root)).await?)) => never,
     }
@@ -79,10 +80,12 @@ async fn take_due(queue: &Arc<Queue>, attempts: &mut BTreeMap<String, Timestamp>
     Ok(())
 }
 
-/// Makes a change on the engine in the server's own name, and waits for its end.
+/// Makes a change in the server's own name, and waits for its end.
 pub(crate) async fn submit(queue: &Arc<Queue>, name: &str, change: Change) -> Result<()> {
+    // Only a deployment follows its application onto the cluster.
+    let is_fetch = matches!(change, Change::Fetch(_));
     let request = Request {
-        scope: Scope { cluster: Some(false), ..Scope::default() },
+        scope: Scope { cluster: (!is_fetch).then_some(false), ..Scope::default() },
         author: "the server".to_owned(),
         ..Request::new(name, change)
     };

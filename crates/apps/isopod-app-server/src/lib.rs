@@ -9,12 +9,14 @@
 //! [`place`], [`reads`] and [`changes`] need no server. A client calls them itself for an engine or
 //! a cluster that has no site, such as dockerd or another Kubernetes.
 
+mod audit;
 mod authorize;
 mod backups;
 pub mod changes;
 pub mod checkpoints;
 mod collector;
 mod forks;
+mod git;
 mod operations;
 mod past;
 pub mod place;

@@ -4,12 +4,13 @@ pub(crate) mod events;
 pub(crate) mod queue;
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use isopod_base::{stored, files};
 use isopod_app::Author;
 use isopod_app_api::{Caller, Code, Problem, Request};
+use isopod_base::files::FileError;
+use isopod_base::{files, stored};
 use serde::{Deserialize, Serialize};
 
 use crate::Machine;
@@ -20,6 +21,7 @@ const HEADER_FILE: &str = "operation.json";
 const REQUEST_FILE: &str = "request.json";
 const EVENTS_FILE: &str = "events";
 const CANCEL_FILE: &str = "cancel";
+const COMMIT_FILE: &str = "commit";
 const READERS_FILE: &str = "readers";
 
 /// The facts about an operation that outlast its request.
@@ -96,6 +98,15 @@ impl Stored {
     /// Lets later operations begin.
     pub(crate) fn end(&self) -> io::Result<()> {
         Ok(files::remove(&self.path.join(REQUEST_FILE))?)
+    }
+
+    /// Returns the commit that an earlier worker has fetched.
+    pub(crate) fn commit(&self) -> Result<Option<String>, FileError> {
+        files::read_text(&self.path.join(COMMIT_FILE))
+    }
+
+    pub(crate) fn set_commit(&self, commit: &str) -> Result<(), FileError> {
+        files::replace_volatile(&self.path.join(COMMIT_FILE), commit.as_bytes(), 0o600)
     }
 
     pub(crate) fn cancel(&self) -> io::Result<()> {

@@ -3,7 +3,10 @@
 mod access;
 mod answer;
 mod apps;
+mod audit;
 mod checkpoints;
+mod door;
+mod git;
 mod images;
 mod operations;
 mod past;
@@ -21,7 +24,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::answer::{Answer, Sender};
-pub(crate) use self::answer::{answer, answer_visitor};
+pub(crate) use self::door::Door;
 use crate::LIMITS;
 use crate::authorize::{Access, authorize};
 use crate::operations::queue::Queue;
@@ -53,6 +56,10 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(access::tokens, access::add_token))
         .routes(routes!(access::remove_token))
         .routes(routes!(access::domain, access::set_domain))
+        .routes(routes!(audit::audit))
+        .routes(routes!(git::links))
+        .routes(routes!(git::link, git::unlink))
+        .routes(routes!(git::deliver))
         .routes(routes!(operations::submit, operations::inspect))
         .routes(routes!(operations::follow))
         .routes(routes!(operations::cancel))

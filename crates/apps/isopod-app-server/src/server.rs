@@ -2,22 +2,23 @@
 //! directory. It ends with its standard input, and its workers go on.
 
 use std::ffi::OsString;
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_base::files;
 use anyhow::{Context, Result, bail};
+use axum::body::Body;
 use isopod_app::{OPERATIONS_DIRECTORY, PUBLIC_SOCKET, SITE_SOCKET};
+use isopod_base::files;
 use isopod_daemon::log;
 use isopod_http::server::{Http, serve_forever};
 use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
-use crate::tokens::Tokens;
-use crate::{Machine, backups, checkpoints, routes, uploads};
+use crate::routes::Door;
+use crate::{Machine, backups, checkpoints, uploads};
 
 const CONNECTIONS_MAX: usize = 1024;
 /// Each read has a thread.
@@ -67,19 +68,15 @@ async fn serve(machine: Machine) -> Result<()> {
     for (stored, header) in queue.unfinished() {
         tokio::spawn(Arc::clone(&queue).attend(stored, header));
     }
-    let (router, _) = routes::router(Arc::clone(&queue));
+    let door = Door::new(Arc::clone(&queue));
     let serving = serve_forever(listener, CONNECTIONS_MAX, |stream| {
-        let router = router.clone();
-        Http::new().serve(stream, move |request| routes::answer(router.clone(), request))
+        let door = door.clone();
+        Http::new().serve(stream, move |request| door.clone().answer(request.map(Body::new)))
     });
-
-    let tokens = Arc::new(Tokens::of(&queue.machine.data_root));
     let serving_visitors = serve_forever(public, CONNECTIONS_MAX, |stream| {
-        let (router, tokens) = (router.clone(), Arc::clone(&tokens));
-        Http::new().serve(stream, move |request| {
-            let (router, tokens) = (router.clone(), Arc::clone(&tokens));
-            async move { routes::answer_visitor(router, &tokens, request).await }
-        })
+        let door = door.clone();
+        Http::new()
+            .serve(stream, move |request| door.clone().answer_visitor(request.map(Body::new)))
     });
 
     let upkeep = async {

@@ -17,7 +17,7 @@ use isopod_app_api::upload::{
     UPLOADS_DIRECTORY, Up,
 };
 use isopod_app_api::{Code, Problem};
-use isopod_base::files::ignore_missing;
+use isopod_base::files::{ignore_missing, optional};
 use isopod_base::{Algorithm, Hasher};
 use isopod_compose_files::IGNORED_LIST;
 
@@ -84,9 +84,7 @@ impl Uploads {
     /// Writes the files of a request. The caller must be the application's only running operation.
     pub(crate) fn lay_out(&self, terms: &Up) -> Result<Layout> {
         let manifest = self.manifest(&terms.source)?;
-        let layout = Layout(self.home.join("files"));
-        ignore_missing(fs::remove_dir_all(&layout.0))?;
-        fs::create_dir(&layout.0)?;
+        let layout = self.empty_layout()?;
 
         let mut total_bytes = 0;
         for digest in manifest.values().filter_map(Entry::blob) {
@@ -106,6 +104,21 @@ impl Uploads {
         let needed = manifest.values().filter_map(Entry::blob).chain([terms.source.as_str()]);
         prune(&self.home, SUPERSEDED_AGE, &needed.collect())?;
         Ok(layout)
+    }
+
+    /// Returns the directory for the files of a request, which earlier ones may have left.
+    pub(crate) fn empty_layout(&self) -> Result<Layout> {
+        DirBuilder::new().recursive(true).mode(0o700).create(self.home.join("blobs"))?;
+        let layout = Layout(self.home.join("files"));
+        ignore_missing(fs::remove_dir_all(&layout.0))?;
+        fs::create_dir(&layout.0)?;
+        fs::write(layout.0.join(IGNORED_LIST), "")?;
+        Ok(layout)
+    }
+
+    /// Returns the bare repository with the commits that were fetched from a Git host.
+    pub(crate) fn repository(&self) -> PathBuf {
+        self.home.join("repository.git")
     }
 
     fn write(&self, top: &Path, name: &str, entry: &Entry) -> Result<()> {
@@ -217,9 +230,8 @@ pub(crate) fn check_terms(terms: &Up) -> Result<(), Problem> {
 
 /// Deletes the blobs that no client has used for a week.
 pub(crate) fn expire(data_root: &Path) -> io::Result<()> {
-    let applications = match data_root.join(UPLOADS_DIRECTORY).read_dir() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        listed => listed?,
+    let Some(applications) = optional(data_root.join(UPLOADS_DIRECTORY).read_dir())? else {
+        return Ok(());
     };
     for application in applications {
         prune(&application?.path(), UNUSED_AGE, &BTreeSet::new())?;
@@ -283,7 +295,7 @@ fn parents(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('/').map(|(end, _)| &name[..end])
 }
 
-fn check_path(path: &str) -> Result<(), Problem> {
+pub(crate) fn check_path(path: &str) -> Result<(), Problem> {
     let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains('\0');
     match path.split('/').all(is_name) && path != IGNORED_LIST {
         true => Ok(()),

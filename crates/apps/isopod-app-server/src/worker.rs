@@ -4,6 +4,7 @@
 
 mod backups;
 mod capture;
+mod fetch;
 pub(crate) mod up;
 
 use std::ffi::OsString;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app::{Author, Message, OPERATIONS_DIRECTORY, Place};
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
-use isopod_app_api::{Change, Code, EventKind, Problem, Request, Verdict};
+use isopod_app_api::{Change, Code, EventKind, Occasion, Problem, Request, Verdict};
 use isopod_app_cluster::console::{self, Channel, Console};
 use isopod_app_service::Requester;
 use isopod_base::lock;
@@ -185,11 +186,14 @@ impl Worker {
         let Self { header: Header { machine, .. }, request, .. } = &**self;
         let engine = Directories::engine();
         let search = Search::of(machine, &engine, &request.scope)?;
-        if let Change::Up(terms) = &request.change {
-            ensure!(!machine.is_private, "only isopod's engine takes uploaded files");
-            return Box::pin(self.up(terms, &search, requester)).await;
-        }
+        let has_files = matches!(request.change, Change::Up(_) | Change::Fetch(_));
+        ensure!(!has_files || !machine.is_private, "only isopod's engine loads a project's files");
         match &request.change {
+            Change::Up(terms) => {
+                let layout = self.uploads()?.lay_out(terms)?;
+                Box::pin(self.up(terms, layout, &search, requester)).await
+            }
+            Change::Fetch(terms) => Box::pin(self.fetch(terms, &search, requester)).await,
             // A backup may have the application in another place than the one where it runs now.
             Change::Restore(terms) => {
                 self.restore(terms, requester).await.map(|()| Verdict::default())
@@ -251,7 +255,11 @@ impl Worker {
     /// Adds a person's command to the application's timeline. Its terms may hold secrets, and are left out.
     fn note_action(&self, verdict: &Verdict) {
         let Self { header: Header { author, application, machine, .. }, request, .. } = self;
-        let is_routine = matches!(&request.change, Change::TakeCheckpoint(terms) if terms.hourly);
+        let is_routine = match &request.change {
+            Change::TakeCheckpoint(terms) => terms.hourly,
+            Change::Fetch(terms) => terms.occasion == Occasion::Poll,
+            _ => false,
+        };
         if request.is_dry_run || is_routine || machine.is_private {
             return;
         }

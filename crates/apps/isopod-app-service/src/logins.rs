@@ -9,7 +9,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use http::Method;
-use isopod_app::{Logins, Variable, parent_of};
+use isopod_app::{Logins, Variable, inherits_from};
 use isopod_base::times::Timestamp;
 use isopod_client::{Client, ClientError, Payload, image_path};
 use isopod_compose::Project;
@@ -56,7 +56,7 @@ pub async fn pull(
 /// The engine was lost.
 pub async fn stored(engine: &Client, application: &str) -> Result<Logins, ClientError> {
     let mut all = Logins::new();
-    for name in parent_of(application).into_iter().chain([application]) {
+    for name in inherits_from(application).into_iter().chain([application]) {
         all.extend(engine.apps().variables(name).await?.unwrap_or_default().logins);
     }
     Ok(all)

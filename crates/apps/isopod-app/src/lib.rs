@@ -18,6 +18,7 @@ mod loss;
 mod operation;
 mod output;
 mod policy;
+mod pull_request;
 mod record;
 mod source;
 mod stamp;
@@ -31,12 +32,13 @@ pub use journal::{
 };
 pub use loss::{Loss, LossClass};
 pub use operation::{
-    Message, OPERATIONS_DIRECTORY, Operation, Options, PROTOCOL, PROTOCOL_HEADER, PUBLIC_SOCKET,
-    RESTORES_DIRECTORY, REVIEW_TIMES, Request, SITE_DOMAIN_FILE, SITE_SERVICE, SITE_SOCKET,
-    Submission, VariableUpdate,
+    AUDIT_DIRECTORY, GIT_LINKS_FILE, Message, OPERATIONS_DIRECTORY, Operation, Options, PROTOCOL,
+    PROTOCOL_HEADER, PUBLIC_SOCKET, RESTORES_DIRECTORY, REVIEW_TIMES, Request, SITE_DOMAIN_FILE,
+    SITE_SERVICE, SITE_SOCKET, Submission, VariableUpdate,
 };
 pub use output::{Outputs, Transcript};
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};
+pub use pull_request::{PullRequest, inherits_from};
 pub use record::{
     Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, NamedFiles,
     Origin, Outcome, Place, RECORD_FILE, Release, ReleaseBackup, Reverted, ServiceSummary,

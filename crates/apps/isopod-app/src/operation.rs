@@ -22,6 +22,10 @@ pub const OPERATIONS_DIRECTORY: &str = "operations";
 pub const SITE_SOCKET: &str = "site.sock";
 /// Its socket for the requests that the proxy passes on, each of which needs a token.
 pub const PUBLIC_SOCKET: &str = "public.sock";
+/// The directory of the audit log, in the data root.
+pub const AUDIT_DIRECTORY: &str = "access/audit";
+/// The file with the applications' repositories on Git hosts, in the data root.
+pub const GIT_LINKS_FILE: &str = "access/git.json";
 /// The file that names the domain of the site's API, in the proxy's directory of the data root.
 pub const SITE_DOMAIN_FILE: &str = "site.json";
 /// The service of that domain among the proxy's routes. No project can have its owner's name.

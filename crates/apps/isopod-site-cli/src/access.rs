@@ -1,11 +1,11 @@
 //! `isopod site expose` and `isopod site tokens`: the API over HTTPS.
 
 use anyhow::{Result, bail, ensure};
-use isopod_app_api::{Exposure, NewToken, Role, Token};
+use isopod_app_api::{Exposure, NewToken, Role, Scope, Token};
 use isopod_app_client::{Client, Error, Stream};
 use isopod_base::times::Timestamp;
 use isopod_client::Endpoint;
-use isopod_command::output::{ago, align, print_json};
+use isopod_command::output::{ago, align, print_json, wants_json};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_site::{block_on, note};
 
@@ -14,6 +14,7 @@ use crate::{Action, say};
 
 const DEFAULT_DAYS: u32 = 90;
 
+pub(crate) const OUTPUT_FLAGS: &[Flag] = &[text("output", 'o', "Output format: text or json")];
 const ADD_FLAGS: &[Flag] = &[
     list("app", ' ', "Application that a viewer or a deployer may use"),
     typed("days", ' ', "uint16", "Days for which it is valid (default 90)"),
@@ -52,7 +53,7 @@ pub(crate) static LIST: Action = Action {
     usage: "[OPTIONS]",
     summary: "List the tokens, with their expiry and their last use",
     examples: &[("tokens ls -H ssh://me@a", "See which are still in use")],
-    flags: &[server::FLAGS, &[text("output", 'o', "Output format: text or json")]],
+    flags: &[server::FLAGS, OUTPUT_FLAGS],
     operands: Operands::None,
     run: |site, flags| print(&site, &flags),
     ..Action::DEFAULT
@@ -61,18 +62,19 @@ pub(crate) static LIST: Action = Action {
 pub(crate) static REMOVE: Action = Action {
     names: &["tokens rm", "tokens remove"],
     usage: "[OPTIONS] NAME",
-    summary: "Remove a token, whose next request is then refused",
+    summary: "Remove a token, end its streams, and list the secrets that it could read",
     examples: &[("tokens rm -H ssh://me@a ci", "Withdraw a token that has leaked")],
     flags: &[server::FLAGS],
     operands: Operands::Between(1, 1),
-    run: |site, flags| {
-        call(&site, async |api| api.remove_token(&flags.operands[0]).await)?;
-        say(format!("Removed {}", flags.operands[0]))
-    },
+    run: |site, flags| remove(&site, &flags.operands[0]),
     ..Action::DEFAULT
 };
 
-fn call<T>(site: &Site, work: impl AsyncFnOnce(&Client<'_>) -> Result<T, Error>) -> Result<T> {
+/// Makes calls of the site's API.
+pub(crate) fn call<T>(
+    site: &Site,
+    work: impl AsyncFnOnce(&Client<'_>) -> Result<T, Error>,
+) -> Result<T> {
     let endpoint = match site {
         Site::Remote(Server(endpoint)) => endpoint.clone(),
         Site::Local => Endpoint::default_socket(),
@@ -117,12 +119,38 @@ fn add(site: &Site, flags: &Parsed) -> Result<()> {
     say(secret)
 }
 
+fn remove(site: &Site, name: &str) -> Result<()> {
+    let token = call(site, async |api| api.tokens().await)?.into_iter().find(|it| it.name == name);
+    call(site, async |api| api.remove_token(name).await)?;
+    say(format!("Removed {name}"))?;
+
+    match token.map(|it| it.role) {
+        Some(Role::Deployer(applications)) => list_secrets(site, &applications),
+        Some(Role::Admin) => {
+            say("It had root's rights, and could read every secret of the server.")
+        }
+        Some(Role::Viewer(_)) | None => Ok(()),
+    }
+}
+
+/// Names the variables that a deployer's code could read.
+fn list_secrets(site: &Site, applications: &[String]) -> Result<()> {
+    for (application, of_previews) in applications.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let scope = Scope::default();
+        let stored = call(site, async |api| api.variables(application, of_previews, &scope).await)?;
+        let names = Vec::from_iter(stored.into_iter().map(|variable| variable.name)).join(", ");
+        if !names.is_empty() {
+            let whose = if of_previews { "'s previews" } else { "" };
+            say(format!("It could read these variables of {application}{whose}: {names}"))?;
+        }
+    }
+    Ok(())
+}
+
 fn print(site: &Site, flags: &Parsed) -> Result<()> {
     let tokens = call(site, async |api| api.tokens().await)?;
-    match flags.get("output") {
-        None | Some("text") => {}
-        Some("json") => return Ok(print_json(&tokens)?),
-        Some(other) => bail!("invalid --output {other:?}: expected text or json"),
+    if wants_json(flags)? {
+        return Ok(print_json(&tokens)?);
     }
 
     let mut table = String::from("NAME\tROLE\tAPPLICATIONS\tEXPIRES\tLAST USED\n");

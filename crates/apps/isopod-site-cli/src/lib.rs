@@ -6,8 +6,10 @@
 
 mod access;
 mod alerts;
+mod audit;
 mod backups;
 mod forward;
+mod git;
 mod route;
 mod server;
 mod servers;
@@ -30,6 +32,7 @@ type Action = Command<Site, Result<()>>;
 const GROUPS: &[Group] = &[
     Group { name: "alerts", summary: "Manage the channels that get alerts and pings" },
     Group { name: "backups", summary: "Set up the backups of all servers" },
+    Group { name: "git", summary: "Deploy from GitHub, GitLab, Gitea or Forgejo" },
     Group { name: "tokens", summary: "Manage the tokens for the API over HTTPS" },
 ];
 
@@ -48,6 +51,11 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         &access::ADD,
         &access::LIST,
         &access::REMOVE,
+        &audit::AUDIT,
+        &git::LINK,
+        &git::DEPLOY,
+        &git::LIST,
+        &git::UNLINK,
         &upgrade::UPGRADE,
     ];
     let program = Program {

@@ -102,19 +102,26 @@ impl GitSource {
 pub struct Repository {
     directory: PathBuf,
     lock: Option<File>,
+    has_history: bool,
 }
 
 impl Repository {
     /// Names the repository's directory, which the first fetch creates.
     #[must_use]
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory, lock: None }
+        Self { directory, lock: None, has_history: false }
     }
 
     /// Keeps a locked file open, also in each `git`, which may outlive this process.
     #[must_use]
     pub fn holding(self, lock: File) -> Self {
         Self { lock: Some(lock), ..self }
+    }
+
+    /// Fetches each commit with its ancestors.
+    #[must_use]
+    pub fn with_history(self) -> Self {
+        Self { has_history: true, ..self }
     }
 
     /// Returns the commit that is checked out, if there is one.
@@ -135,8 +142,9 @@ impl Repository {
         run(self.git().args(["init", "--quiet", "--bare"])).await?;
         let mut git = self.git();
         let url = hide_login(&mut git, url)?;
-        run(git.args(["fetch", "--quiet", "--depth=1", "--no-tags", "--", &url, reference]))
-            .await?;
+        git.args(["fetch", "--quiet", "--no-tags"])
+            .args((!self.has_history).then_some("--depth=1"));
+        run(git.args(["--", &url, reference])).await?;
 
         let commit = run(self.git().args(["rev-parse", "FETCH_HEAD^{commit}"])).await?;
         // A reference keeps the commit for a rollback.

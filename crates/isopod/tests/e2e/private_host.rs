@@ -278,7 +278,20 @@ fn the_small_client_has_its_tokens_rights_over_https() {
     run_with("api-https", &[("CLIENT", &isopod_testkit::small_client().to_string_lossy())]);
 }
 
+#[test]
+fn githubs_webhooks_deploy_a_branch_and_previews() {
+    run_with("git-host", &[("KIND", "github")]);
+}
+
 mod peers {
+    #[test]
+    fn giteas_webhooks_deploy_a_branch_and_previews() {
+        let Ok(program) = std::env::var("ISOPOD_GITEA") else {
+            return isopod_testkit::skip("gitea", "needs ISOPOD_GITEA: run scripts/test --peers");
+        };
+        super::run_with("git-host", &[("KIND", "gitea"), ("GITEA", &program)]);
+    }
+
     #[test]
     fn a_limited_key_keeps_its_limit_under_sudo_rs() {
         let Ok(root) = std::env::var("ISOPOD_SUDO_RS_ROOT") else {
@@ -292,6 +305,11 @@ mod peers {
 }
 
 mod long {
+    #[test]
+    fn gitlabs_webhooks_deploy_a_branch_and_previews() {
+        super::run_with("git-host", &[("KIND", "gitlab")]);
+    }
+
     /// It waits for several whole minutes of samples.
     #[test]
     fn a_bad_release_is_found_in_the_timeline_and_the_logs() {

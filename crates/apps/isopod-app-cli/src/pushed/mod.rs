@@ -33,6 +33,7 @@ use isopod_docker_cli::terminal::stdin_is_terminal;
 pub(super) use self::commit::{read_commit, warn_about_missing_objects};
 pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
+pub(super) use self::preview::compose_files as preview_files;
 
 use super::console::warn;
 use super::foreground::Interrupts;

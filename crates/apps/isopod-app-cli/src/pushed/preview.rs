@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::reach::{self, Destinations};
 use isopod_base::{Digest, files};
-use isopod_client::api::apps::{PREVIEW_INFIX, parent_of};
+use isopod_client::api::apps::{PREVIEW_INFIX, PullRequest, parent_of};
 use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Node, Project, Service};
 use isopod_compose_executor::preview_domains;
@@ -45,7 +45,7 @@ fn label(branch: &str) -> String {
 }
 
 /// Writes the file that makes a project a preview, and returns all of its compose files.
-pub(super) fn compose_files(
+pub(crate) fn compose_files(
     project: &Project,
     branch: &str,
     directory: &Path,
@@ -159,9 +159,12 @@ fn overrides(project: &Project, branch: &str) -> Result<String> {
             fields.push(format!("healthcheck: {{test: !override {}}}", literal(&test)));
         }
         if service.at("build").is_some() {
-            let arguments = moved_entries(service.at("build.args"), &domains);
-            fields
-                .push(format!("build: {{tags: !reset [], args: {}}}", literal(&json!(arguments))));
+            let mut arguments = json!(moved_entries(service.at("build.args"), &domains));
+            // A stranger's build must neither read nor poison the cache mounts of production's.
+            if PullRequest::of(&project.name).is_some_and(|pull| pull.is_guest) {
+                arguments["BUILDKIT_CACHE_MOUNT_NS"] = project.name.as_str().into();
+            }
+            fields.push(format!("build: {{tags: !reset [], args: {}}}", literal(&arguments)));
         }
         text += &format!("  {}:\n    {}\n", json!(service.name), fields.join("\n    "));
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
-    PendingVariables, Place, StoredVariables, Variable, VariableChanges, Variables, parent_of,
+    PendingVariables, Place, StoredVariables, Variable, VariableChanges, Variables, inherits_from,
 };
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_types::Json;
@@ -203,7 +203,7 @@ impl<'a> Store<'a> {
 
     /// Brings the cluster and an engine to the same variables, and returns them.
     pub(crate) async fn synchronize(&self, peer: Option<&Peer>) -> Result<Document> {
-        let inherited = match parent_of(self.project) {
+        let inherited = match inherits_from(self.project) {
             Some(application) => {
                 let parent = Store::new(self.client, application, &object_name(application));
                 Some(parent.exchange(peer, None).await?.variables.previews)

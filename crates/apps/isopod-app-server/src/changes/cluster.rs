@@ -29,7 +29,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
     let selection = |seconds| Selection { services, is_dry_run, timeout: timeout(seconds) };
 
     match &request.change {
-        Change::Up(_) | Change::Deploy(_) => {
+        Change::Up(_) | Change::Fetch(_) | Change::Deploy(_) => {
             bail!("{} runs on the cluster: run `up` again", request.application)
         }
         Change::Rollback(terms) => roll_back(found, terms, is_dry_run).await?,

@@ -27,7 +27,7 @@ pub(crate) async fn on_engine(
 ) -> Result<Option<Run>> {
     let name = &request.application;
     let action = match &request.change {
-        Change::Up(_) => bail!("the files must be loaded and built first"),
+        Change::Up(_) | Change::Fetch(_) => bail!("the files must be loaded and built first"),
         Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
         Change::Deploy(terms) if request.is_dry_run => Action::Check(terms.submission.clone()),
         Change::Deploy(terms) => Action::Release(terms.submission.clone()),
@@ -127,6 +127,7 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
             bail!("this engine or socket has no checkpoints")
         }
         Change::Up(_)
+        | Change::Fetch(_)
         | Change::Deploy(_)
         | Change::Rollback(_)
         | Change::Scale(_)

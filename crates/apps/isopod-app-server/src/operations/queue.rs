@@ -125,15 +125,11 @@ impl Queue {
 
         let is_queued = is_queued(request);
         let after = earlier.iter().filter(|(_, it)| is_queued && it.is_queued);
-        let claimed = if request.author.is_empty() { "the API" } else { &request.author };
         let header = Header {
             version: VERSION,
             application: name.clone(),
             author: Author {
-                name: caller
-                    .name
-                    .as_ref()
-                    .map_or(claimed.to_owned(), |known| format!("{known} as {claimed}")),
+                name: author_of(&caller, request),
                 command: request.change.describe(),
                 time: Timestamp::now().rfc3339(),
             },
@@ -190,6 +186,12 @@ impl Queue {
     }
 }
 
+/// Returns the name under which a request is recorded: the one that is known, and the one that it claims.
+pub(crate) fn author_of(caller: &Caller, request: &Request) -> String {
+    let claimed = if request.author.is_empty() { "the API" } else { &request.author };
+    caller.name.as_ref().map_or(claimed.to_owned(), |known| format!("{known} as {claimed}"))
+}
+
 /// Reports whether a request waits for the application's earlier ones.
 fn is_queued(request: &Request) -> bool {
     match request.change {
@@ -202,7 +204,7 @@ fn is_queued(request: &Request) -> bool {
         // Its plan starts from the state that the earlier ones leave.
         Change::Rollback(_) => true,
         // It lays out its files in the application's one directory, even for a dry run.
-        Change::Up(_) => true,
+        Change::Up(_) | Change::Fetch(_) => true,
         Change::Deploy(_)
         | Change::Backup
         | Change::Restore(_)

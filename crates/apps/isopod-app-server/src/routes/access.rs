@@ -1,13 +1,12 @@
 //! The routes that put the API on a domain, and that manage its tokens.
 
-use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::StatusCode;
 use isopod_app::{SITE_DOMAIN_FILE, SITE_SERVICE};
 use isopod_app_api::{Code, Exposure, NewToken, Problem, Scope, SiteDomain, Token, TokenSecret};
@@ -19,6 +18,7 @@ use isopod_client::api::proxy::ProxyCall;
 
 use super::answer::{Answer, Sender, read_json};
 use super::apps::read;
+use super::audit::Note;
 use crate::authorize::{Access, authorize};
 use crate::operations::queue::Queue;
 use crate::tokens::Tokens;
@@ -39,16 +39,16 @@ pub(super) async fn add_token(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
     body: axum::body::Body,
-) -> Answer<Json<TokenSecret>> {
+) -> Answer<(Extension<Note>, Json<TokenSecret>)> {
     authorize(&caller, Access::Settings)?;
     let request: NewToken = read_json(body).await?;
-    let name = request.name.clone();
+    let note =
+        Note { action: Some(format!("site tokens add {}", request.name)), ..Note::default() };
     let secret = Tokens::of(data_root(&queue)?).add(request, Timestamp::now())?;
-    tracing::info!(token = name, by = caller.name, "created a token");
-    Ok(Json(TokenSecret { secret }))
+    Ok((Extension(note), Json(TokenSecret { secret })))
 }
 
-/// Removes a token. The operations that it has submitted go on.
+/// Removes a token, and ends its streams. The operations that it has submitted go on.
 #[utoipa::path(delete, path = "/v1/tokens/{name}", params(("name" = String, Path)), responses((status = NO_CONTENT), (status = "default", body = Problem)))]
 pub(super) async fn remove_token(
     State(queue): State<Arc<Queue>>,
@@ -57,7 +57,6 @@ pub(super) async fn remove_token(
 ) -> Answer<StatusCode> {
     authorize(&caller, Access::Settings)?;
     Tokens::of(data_root(&queue)?).remove(&name)?;
-    tracing::info!(token = name, by = caller.name, "removed a token");
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -96,8 +95,11 @@ pub(super) async fn set_domain(
         .await
 }
 
-fn data_root(queue: &Queue) -> Result<&std::path::Path> {
-    ensure!(!queue.machine.is_private, "only an engine's own server has a domain and tokens");
+pub(super) fn data_root(queue: &Queue) -> Result<&std::path::Path> {
+    ensure!(
+        !queue.machine.is_private,
+        "only an engine's own server has a domain, tokens and an audit log"
+    );
     Ok(&queue.machine.data_root)
 }
 
@@ -125,7 +127,7 @@ async fn expose(engine: &Client, file: PathBuf, domain: Option<String>) -> Resul
     Ok(exposure(status))
 }
 
-fn exposure(status: ProxyStatus) -> Exposure {
+pub(super) fn exposure(status: ProxyStatus) -> Exposure {
     let Some(route) = status.routes.into_iter().find(|it| it.service == SITE_SERVICE) else {
         return Exposure::default();
     };

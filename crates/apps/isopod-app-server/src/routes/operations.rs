@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use futures_util::StreamExt;
 use http::{StatusCode, header};
-use isopod_app_api::{Code, Event, Operation, Problem, Request, Scope};
+use isopod_app_api::{Caller, Code, Event, Operation, Problem, Request, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::answer::{Answer, Sender};
 use super::apps::Selection;
+use super::audit::Note;
 use crate::authorize::{Access, authorize};
-use crate::operations::queue::Queue;
+use crate::operations::queue::{Queue, author_of};
 use crate::operations::{Header, Stored, events};
 use crate::{LIMITS, changes};
 
@@ -49,24 +50,56 @@ pub(super) async fn submit(
     Sender(caller): Sender,
     Path(id): Path<String>,
     body: Body,
-) -> Answer<(StatusCode, Json<Operation>)> {
+) -> Answer<Response> {
     let body = read_request(body).await?;
-    let stored = Stored::at(&queue.root, &id)?;
     let request: Request = serde_json::from_slice(&body).map_err(|error| {
         let advice = "correct it, or upgrade the server if it is older than the client";
         Problem::new(Code::Invalid, format!("invalid request: {error}: {advice}"))
     })?;
-    changes::check(&request)?;
-    authorize(&caller, Access::Change(&request))?;
+    Ok(start(&queue, &id, &request, &body, caller))
+}
 
-    let status = match queue.accept(&stored, &request, &body, caller)? {
+/// Checks a request and stores it as an operation. Its answer has a note for the audit log.
+pub(super) fn start(
+    queue: &Arc<Queue>,
+    id: &str,
+    request: &Request,
+    body: &[u8],
+    caller: Caller,
+) -> Response {
+    let mut action = request.change.describe();
+    action.extend(request.is_dry_run.then_some(" --dry-run"));
+    action.extend(request.accepted_losses.iter().map(|loss| format!(" --accept {loss}")));
+    let mut note = Note {
+        who: Some(author_of(&caller, request)),
+        action: Some(action),
+        application: Some(request.application.clone()),
+        operation: None,
+    };
+    let answer = accept(queue, id, request, body, caller);
+    note.operation = answer.is_ok().then(|| id.to_owned());
+    (Extension(note), answer).into_response()
+}
+
+fn accept(
+    queue: &Arc<Queue>,
+    id: &str,
+    request: &Request,
+    body: &[u8],
+    caller: Caller,
+) -> Answer<(StatusCode, Json<Operation>)> {
+    changes::check(request)?;
+    authorize(&caller, Access::Change(request))?;
+
+    let stored = Stored::at(&queue.root, id)?;
+    let status = match queue.accept(&stored, request, body, caller)? {
         Some(header) => {
-            tokio::spawn(Arc::clone(&queue).attend(stored, header));
+            tokio::spawn(Arc::clone(queue).attend(stored, header));
             StatusCode::ACCEPTED
         }
         None => StatusCode::OK,
     };
-    let (stored, header) = find(&queue, &id)?;
+    let (stored, header) = find(queue, id)?;
     Ok((status, describe(&stored, header)?))
 }
 

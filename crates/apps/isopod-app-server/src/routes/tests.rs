@@ -59,10 +59,7 @@ impl Site {
         let request = http::Request::builder().method(method).uri(path);
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
         let request = request.body(Body::from(stop("shop").to_string())).unwrap();
-        answer_visitor(router(self.queue.clone()).0, &self.tokens(), request)
-            .await
-            .status()
-            .as_u16()
+        Door::new(self.queue.clone()).answer_visitor(request).await.status().as_u16()
     }
 
     async fn call(&self, caller: &str, line: &str, body: impl Into<Body>) -> (u16, String) {
@@ -70,7 +67,7 @@ impl Site {
         let request =
             http::Request::builder().method(method).uri(path).header(CALLER_HEADER, caller);
         let response =
-            answer(router(self.queue.clone()).0, request.body(body.into()).unwrap()).await;
+            Door::new(self.queue.clone()).answer(request.body(body.into()).unwrap()).await;
 
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
@@ -98,6 +95,7 @@ async fn every_route_is_called_with_every_role() {
     ];
     // The index of the first of those roles that may call each route.
     let routes = [
+        ("DELETE /v1/git/{name}", 3),
         ("DELETE /v1/tokens/{name}", 3),
         ("GET /v1", 0),
         ("GET /v1/apps", 0),
@@ -115,7 +113,9 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/apps/{name}/sources/{digest}", 2),
         ("GET /v1/apps/{name}/timeline", 1),
         ("GET /v1/apps/{name}/variables", 1),
+        ("GET /v1/audit", 3),
         ("GET /v1/domain", 3),
+        ("GET /v1/git", 3),
         ("GET /v1/health", 0),
         ("GET /v1/operations", 0),
         ("GET /v1/operations/{id}", 2),
@@ -127,6 +127,7 @@ async fn every_route_is_called_with_every_role() {
         ("POST /v1/operations/{id}/cancel", 2),
         ("POST /v1/tokens", 3),
         ("PUT /v1/domain", 3),
+        ("PUT /v1/git/{name}", 3),
         ("PUT /v1/operations/{id}", 2),
     ];
     let site = Site::new();
@@ -145,6 +146,10 @@ async fn every_route_is_called_with_every_role() {
             item.as_object().unwrap().keys().map(|it| format!("{} {path}", it.to_uppercase())),
         );
     }
+    // Only a signature opens this one.
+    assert!(declared.remove("POST /v1/hooks/{name}"));
+    assert_eq!(site.call(ADMIN, "POST /v1/hooks/shop", "{}").await.0, 401);
+    assert_eq!(site.visit(&[("authorization", &secrets[3])], "POST /v1/hooks/shop").await, 401);
     assert_eq!(declared, routes.iter().map(|(route, _)| route.to_string()).collect());
 
     for (route, first_allowed) in routes {
@@ -172,12 +177,84 @@ async fn every_route_is_called_with_every_role() {
     }
 }
 
+#[tokio::test]
+async fn the_audit_log_has_changes_downloads_and_refusals_with_their_senders() {
+    let site = Site::new();
+    site.accept(ID, stop("shop")).unwrap();
+    site.finish(ID);
+    let bearer = |name: &str, role: Role| {
+        let token = NewToken { name: name.to_owned(), role, days: 1 };
+        format!("Bearer {}", site.tokens().add(token, Timestamp::now()).unwrap())
+    };
+    let viewer = bearer("eve", Role::Viewer(vec!["shop".into()]));
+    let deployer = bearer("ci", Role::Deployer(vec!["shop".into()]));
+
+    let put = format!("PUT /v1/operations/{ID}");
+    for (secret, line) in [
+        (&*viewer, "GET /v1"),
+        (&viewer, &put),
+        (&deployer, &put),
+        (&deployer, "GET /v1/apps/shop/source"),
+        ("Bearer guess", "GET /v1/apps/blog?secret=1"),
+        ("", "POST /v1/hooks/shop"),
+    ] {
+        site.visit(&[("authorization", secret), ("x-real-ip", "192.0.2.7")], line).await;
+    }
+    site.call(ADMIN, "DELETE /v1/tokens/eve", "").await;
+
+    let (_, text) = site.call(ADMIN, "GET /v1/audit", "").await;
+    let entries = serde_json::from_str::<isopod_app_api::AuditLog>(&text).unwrap().entries;
+    let lines = entries.into_iter().map(|it| {
+        let (address, application) =
+            (it.address.unwrap_or_default(), it.application.unwrap_or_default());
+        format!(
+            "{}|{address}|{}|{application}|{}",
+            it.who,
+            it.action,
+            matches!(it.status, 401 | 403)
+        )
+    });
+    assert_eq!(
+        Vec::from_iter(lines),
+        [
+            "token eve as the API|192.0.2.7|compose stop|shop|true",
+            "token ci as the API|192.0.2.7|compose stop|shop|false",
+            "token ci|192.0.2.7|GET /v1/apps/shop/source|shop|false",
+            "a stranger|192.0.2.7|GET /v1/apps/blog|blog|true",
+            "a stranger|192.0.2.7|POST /v1/hooks/shop|shop|true",
+            "the socket||DELETE /v1/tokens/eve||false",
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_stream_breaks_off_once_its_token_is_removed() {
+    let site = Site::new();
+    site.accept(ID, stop("shop")).unwrap();
+    let token = NewToken { name: "ci".to_owned(), role: Role::Admin, days: 1 };
+    let secret = site.tokens().add(token, Timestamp::now()).unwrap();
+    let request = http::Request::get(format!("/v1/operations/{ID}/events"));
+    let request = request.header("authorization", format!("Bearer {secret}")).body(Body::empty());
+    let response = Door::new(site.queue.clone()).answer_visitor(request.unwrap()).await;
+    assert_eq!(response.status(), 200);
+
+    site.tokens().remove("ci").unwrap();
+    let whole = axum::body::to_bytes(response.into_body(), usize::MAX);
+    let error = tokio::time::timeout(std::time::Duration::from_secs(300), whole)
+        .await
+        .unwrap()
+        .unwrap_err();
+    assert!(error.to_string().contains("does not know this token"), "{error}");
+}
+
 #[test]
 fn a_deployer_gets_neither_the_host_nor_the_data() {
     let project = json!({"model": {}});
     for (request, unconfined, confined) in [
         (json!({"change": {"rollback": {}}}), true, true),
         (json!({"change": "backup"}), true, true),
+        (json!({"change": {"fetch": {}}, "application": "shop--guest--1"}), true, true),
+        (json!({"change": {"fetch": {}}, "application": "blog"}), false, false),
         (json!({"change": {"restore": {"backup": "1a2b3c4d"}}}), false, false),
         (json!({"change": {"rollback": {"data": true}}}), false, false),
         (json!({"change": {"rollback": {"passwords": true}}}), false, false),
@@ -252,6 +329,7 @@ async fn a_bad_request_is_refused_before_anything_is_stored() {
             400,
             "only letters",
         ),
+        (&put, change(json!({"fetch": {"approved": "0"}})), 400, "only a guest's"),
         (&put, stop("../shop").to_string(), 400, "invalid application name"),
         (&put, " ".repeat(LIMITS.request_bytes + 1), 413, "over 16 MiB"),
         ("PUT /v1/operations/1", stop("shop").to_string(), 400, "16 to 64"),

@@ -18,7 +18,7 @@ use isopod_client::{Endpoint, SYSTEM_SOCKET};
 use super::Worker;
 use super::capture::Capture;
 use crate::place::Search;
-use crate::uploads::Uploads;
+use crate::uploads::{Layout, Uploads};
 use crate::{changes, problem_of};
 
 const OUTPUT_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,17 +62,21 @@ pub struct Deployment<'a> {
 }
 
 impl Worker {
+    pub(super) fn uploads(&self) -> Result<Uploads> {
+        // The checks of a project compare paths with their canonical forms.
+        Ok(Uploads::of(&self.header.machine.data_root.canonicalize()?, &self.request.application))
+    }
+
     pub(super) async fn up(
         self: &Arc<Self>,
         terms: &Up,
+        layout: Layout,
         search: &Search<'_>,
         requester: Requester,
     ) -> Result<Verdict> {
         let Self { header, request, .. } = &**self;
         let data_root = &header.machine.data_root;
-        // The checks of a project compare paths with their canonical forms.
-        let uploads = Uploads::of(&data_root.canonicalize()?, &request.application);
-        let layout = uploads.lay_out(terms)?;
+        let uploads = self.uploads()?;
 
         let releaser = OnEngine { worker: self, search, requester, is_used: Cell::new(false) };
         let deployment = Deployment {

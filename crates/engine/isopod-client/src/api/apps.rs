@@ -93,7 +93,7 @@ impl Apps<'_> {
 
     /// Returns the variables that a preview or a fork gets from its application, and none for another name.
     pub async fn inherited_variables(self, name: &str) -> Result<StoredVariables> {
-        let Some(parent) = parent_of(name) else { return Ok(StoredVariables::new()) };
+        let Some(parent) = inherits_from(name) else { return Ok(StoredVariables::new()) };
         let variables = self.variables(parent).await?.unwrap_or_default();
         // A fork runs with production's values, which its messages must conceal too.
         Ok(if is_fork(name) { variables.own } else { variables.previews })

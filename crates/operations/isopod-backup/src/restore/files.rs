@@ -7,6 +7,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use isopod_client::api::apps::{AUDIT_DIRECTORY, GIT_LINKS_FILE};
 use isopod_restic::{Difference, Error};
 
 use super::{Outline, Session};
@@ -18,6 +19,9 @@ use crate::settings::config_directory;
 
 /// The directory of the data root with the proxy's keys and certificates.
 const PROXY: &str = "proxy";
+/// The paths of the data root whose files are never replaced, so that a restore erases no entry of the
+/// audit log, and revives no link that was removed.
+const ACCESS_PATHS: [&str; 2] = [AUDIT_DIRECTORY, GIT_LINKS_FILE];
 
 impl Session<'_> {
     /// Describes the restore of data, and returns whether anything must be written.
@@ -43,6 +47,12 @@ impl Session<'_> {
             return Ok(true);
         };
 
+        let is_access =
+            ACCESS_PATHS.iter().any(|path| target.starts_with(self.engine_root.join(path)));
+        if is_access && target.try_exists()? {
+            outline.step("keep", format!("{name}: this machine has its own"));
+            return Ok(false);
+        }
         if self.moves_data_root(data, target)? {
             let reason = "the saved one has another data-root, which would hide the restored data";
             outline.step("keep", format!("{name}: {reason}"));
@@ -128,8 +138,11 @@ impl Session<'_> {
     pub(super) fn host_target(&self, data: &Data) -> PathBuf {
         let inside =
             self.manifest.data_roots.first().and_then(|old| data.path.strip_prefix(old).ok());
+        let is_own = |rest: &Path| {
+            rest == Path::new(PROXY) || ACCESS_PATHS.iter().any(|it| rest.starts_with(it))
+        };
         match inside {
-            Some(rest) if rest == Path::new(PROXY) || self.manifest.is_application_record(data) => {
+            Some(rest) if is_own(rest) || self.manifest.is_application_record(data) => {
                 self.engine_root.join(rest)
             }
             _ => resolved(&data.path),

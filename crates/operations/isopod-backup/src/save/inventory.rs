@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use isopod_client::api::apps::Lookup;
+use isopod_client::api::apps::{AUDIT_DIRECTORY, GIT_LINKS_FILE, Lookup};
 
 use super::nodes::Elsewhere;
 use super::pod_binds::DeclaredBind;
@@ -364,7 +364,7 @@ impl Inventory {
         }
     }
 
-    /// Adds the proxy's keys, the swarm membership and the dashboard's applications.
+    /// Adds the proxy's keys, the audit log, the Git links, the swarm membership and the dashboard's applications.
     fn add_own_files(&mut self, data_root: &Path) {
         let data_root = resolved(data_root);
         if self.manifest.data_roots.contains(&data_root) {
@@ -377,6 +377,10 @@ impl Inventory {
         if is_engines {
             self.add_existing_path(&data_root.join("proxy"), None);
             self.add_existing_path(&data_root.join("swarm"), None);
+            self.add_existing_path(&data_root.join(GIT_LINKS_FILE), None);
+            for month in self.entries_of(&data_root.join(AUDIT_DIRECTORY)) {
+                self.add_existing_path(&month, None);
+            }
         }
         for path in self.entries_of(&data_root.join("applications")) {
             self.add_existing_path(&path, None);
