@@ -108,7 +108,7 @@ def mutate(original: Manifest, dice: random.Random) -> tuple[Manifest, str]:
 
 
 def is_listed_difference(own: Verdict, expected: Verdict) -> bool:
-    """Returns whether docs/reference/differences/kube-apiserver.md lists this difference."""
+    """Returns whether crates/cluster/DESIGN.md lists this difference."""
     # Both refuse a CRD, but isopod reports only some of the faults in its schema.
     if own.code == expected.code and own.causes and own.causes < expected.causes:
         return all(".openAPIV3Schema." in field for field, _ in expected.causes - own.causes)
@@ -144,7 +144,7 @@ def main(pki: Path, folder: Path, seed: int, count: int) -> bool:
 
     total = sum(map(len, valid.values()))
     print(f"{different} of {count} answers differ, on {total} manifests of {len(valid)} kinds")
-    print(f"{listed} more differ as docs/reference/differences/kube-apiserver.md says")
+    print(f"{listed} more differ as crates/cluster/DESIGN.md says")
     return different == 0
 
 

@@ -1,4 +1,4 @@
-//! Rules for the manual: links lead somewhere, every page can be reached, and guides stay short.
+//! Rules for the manual: links lead somewhere, every page can be reached, and the text stays short.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -7,6 +7,9 @@ use anyhow::{Context, Result};
 
 /// A guide has fewer words than this, with its code and tables.
 const GUIDE_WORDS: usize = 800;
+
+/// The whole manual has at most this many words, apart from the commands' help.
+const MANUAL_WORDS: usize = 62_000;
 
 /// The text of each Markdown file, by its path from the root.
 type Pages = BTreeMap<PathBuf, String>;
@@ -51,7 +54,22 @@ fn findings(pages: &Pages, exists: impl Fn(&Path) -> bool) -> Vec<String> {
             findings.push(format!("{}: no page links to it", path.display()));
         }
     }
+
+    let words = manual_words(pages);
+    if words > MANUAL_WORDS {
+        findings.push(format!("docs: {words} words; the manual has at most {MANUAL_WORDS}"));
+    }
     findings
+}
+
+/// Counts the words below `docs`, without the pages that repeat `--help`.
+fn manual_words(pages: &Pages) -> usize {
+    pages
+        .iter()
+        .filter(|(path, _)| path.starts_with("docs"))
+        .filter(|(path, _)| !path.starts_with("docs/reference/commands"))
+        .map(|(_, text)| text.split_whitespace().count())
+        .sum()
 }
 
 fn collect(root: &Path, directory: &Path, pages: &mut Pages) -> Result<()> {
@@ -148,5 +166,24 @@ mod tests {
 
         let alone = Pages::from([("docs/a.md".into(), "# A\n[a](#a)".into())]);
         assert_eq!(findings(&alone, |_| false), ["docs/a.md: no page links to it"]);
+    }
+
+    #[test]
+    fn the_manual_has_a_budget_that_spares_the_commands() {
+        let with_words = |count: usize| {
+            let pages = [
+                ("README.md", "[a](docs/a.md) [b](docs/b.md) [c](docs/reference/commands/c.md)"),
+                ("docs/a.md", &"word ".repeat(count - 1)),
+                ("docs/b.md", "word"),
+                ("docs/reference/commands/c.md", "word"),
+            ];
+            let pages = pages.into_iter().map(|(path, text)| (path.into(), text.into())).collect();
+            findings(&pages, |_| false)
+        };
+
+        assert!(with_words(MANUAL_WORDS).is_empty());
+        let over = MANUAL_WORDS + 1;
+        let finding = format!("docs: {over} words; the manual has at most {MANUAL_WORDS}");
+        assert_eq!(with_words(over), [finding]);
     }
 }

@@ -7,7 +7,7 @@ rolls it back. The histories of a batch run at once, and share one drain of the 
 settled states are compared: the update state, the spec's release, and the task counts.
 
 The generator avoids the settings with which swarmkit races against itself. See `create`. It also
-avoids the differences that docs/reference/cluster/swarm.md lists for a service whose release is broken. See
+avoids the differences that the DESIGN.md of isopod-swarm lists for a service whose release is broken. See
 `is_known_to_differ` and `drain`.
 
 One race cannot be avoided. See `has_raced`. A history in which dockerd hits it is run again.

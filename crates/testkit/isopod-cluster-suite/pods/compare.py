@@ -2,7 +2,7 @@
 
     compare.py KUBELET.json ISOPOD.json [KUBELET.json ISOPOD.json]...
 
-`harmonise` removes the differences that docs/reference/differences/kubernetes.md lists, and those of order.
+`harmonise` removes the differences that the DESIGN.md of isopod-kube-agent lists, and those of order.
 """
 
 import json

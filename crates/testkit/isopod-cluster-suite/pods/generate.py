@@ -3,7 +3,7 @@
     generate.py SEED
 
 Each pod comes to rest: it ends, runs on, or is stuck for a reason. None restarts more than once,
-because a crash loop has no state to compare. docs/reference/differences/kubernetes.md lists the differences from the
+because a crash loop has no state to compare. the DESIGN.md of isopod-kube-agent lists the differences from the
 kubelet that the generator avoids. Each has a comment here.
 """
 

@@ -1,4 +1,4 @@
-//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and that end a
+//! The differences that `crates/cluster/DESIGN.md` lists, and that end a
 //! sequence: they leave other owners or another order behind, so later steps may have different
 //! results.
 

@@ -1,4 +1,4 @@
-//! The differences that `docs/reference/differences/kube-apiserver.md` lists, and after which a
+//! The differences that `crates/cluster/DESIGN.md` lists, and after which a
 //! sequence goes on.
 
 use isopod_yaml::lenient::{items, text};
