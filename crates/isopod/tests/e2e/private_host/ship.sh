@@ -3,6 +3,7 @@
 cat >/run/bin/ssh <<'SCRIPT'
 #!/bin/bash
 export ISOPOD_HOST=unix:///run/server.sock ISOPOD_DATA_ROOT=/var/lib/server ISOPOD_EXEC_ROOT=/run/server
+[[ -e /run/throttled && ${!#} == *kube-project* ]] && exit 255
 exec sh -c "${!#}" < <(exec tee -a /run/sent)
 SCRIPT
 chmod +x /run/bin/ssh
@@ -24,6 +25,10 @@ head -c 500000 /dev/urandom >site/picture
 isopod import ../rootfs.tar demo
 
 echo one | tee page key >site/text
+# A login that fails says nothing about the server's cluster, which may have the project.
+touch /run/throttled
+fails 'the cluster cannot be asked' remote up -d
+rm /run/throttled
 remote up -d
 serves one one one
 [ "$(wc -c </run/sent)" -gt 2500000 ]
