@@ -14,6 +14,7 @@ use isopod_compose::{Kind, Node, Place, Project, Service, Tag, container_name};
 use serde_json::{Value, json};
 
 pub use self::mounts::PATH_CONTENT;
+use crate::reach::{NETWORK_OPTION, NOWHERE};
 
 /// The fields of a service that act only within its container, or that [`confine`] narrows.
 const KEPT_FIELDS: &str = "attach blkio_config cap_add cap_drop command configs cpu_period cpu_quota \
@@ -109,7 +110,11 @@ pub fn define(
     gaps.extend(outer.map(|(key, _)| format!("the other members of the network {key}")));
     project.networks.clear();
     for (key, user) in project.services.values().flat_map(|it| it.references("networks")) {
-        let network = json!({"name": format!("{name}_{key}"), "internal": true});
+        let network = json!({
+            "name": format!("{name}_{key}"),
+            "internal": true,
+            "driver_opts": {NETWORK_OPTION: NOWHERE},
+        });
         project.networks.insert(key.to_owned(), node_of(network, &user.place));
     }
 

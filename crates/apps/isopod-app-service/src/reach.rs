@@ -13,6 +13,8 @@ pub const LABEL: &str = "isopod.io/copy-may-reach";
 /// The option of a network that has a route to nothing but these addresses. The engine's bridges and the
 /// conversion for a cluster honour it.
 pub const NETWORK_OPTION: &str = "io.isopod.network.egress";
+/// The value of [`NETWORK_OPTION`] for a copy's own networks. `internal` alone leaves their host open.
+pub const NOWHERE: &str = "none";
 
 /// The resolved destinations of one service.
 #[derive(Debug, Default, PartialEq, Eq)]

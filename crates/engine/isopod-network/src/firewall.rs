@@ -24,7 +24,7 @@ pub struct Zone {
     pub subnets: Vec<Subnet>,
     /// Nothing leaves it, nothing comes in.
     pub internal: bool,
-    /// The only TCP addresses to which connections are forwarded, if those are limited.
+    /// The only TCP addresses that it reaches, on the host or beyond, if those are limited.
     pub egress: Option<Vec<SocketAddr>>,
     /// Whether the source of what leaves it is changed to the host's.
     pub masquerade: bool,
@@ -54,10 +54,13 @@ const PREROUTING: &str = "prerouting";
 const OUTPUT: &str = "output";
 const POSTROUTING: &str = "postrouting";
 const FORWARD: &str = "forward";
+const INPUT: &str = "input";
 const SPOOFED: &str = "raw";
 const DESTINATION_NAT: i32 = -100;
 const SOURCE_NAT: i32 = 100;
 const RAW: i32 = -300;
+/// The first and last ICMPv6 type of neighbour discovery.
+const NEIGHBOUR_DISCOVERY: (u8, u8) = (133, 136);
 const LOOPBACK_V6: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 const MULTICAST_V6: [u8; 16] = [0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
@@ -101,6 +104,7 @@ impl Firewall {
         batch.add_chain(PREROUTING, "nat", Hook::Prerouting, DESTINATION_NAT);
         batch.add_chain(OUTPUT, "nat", Hook::Output, DESTINATION_NAT);
         batch.add_chain(FORWARD, "filter", Hook::Forward, 0);
+        batch.add_chain(INPUT, "filter", Hook::Input, 0);
         batch.add_chain(POSTROUTING, "nat", Hook::Postrouting, SOURCE_NAT);
         for (by_address, v6, map) in MAPS {
             let address = if v6 { DataType::Ipv6 } else { DataType::Ipv4 };
@@ -125,7 +129,7 @@ impl Firewall {
     /// Replaces the rules; what is published stays.
     pub(crate) fn set_zones(&self, zones: &[Zone]) -> Result<()> {
         let mut batch = self.batch();
-        for chain in [SPOOFED, PREROUTING, OUTPUT, FORWARD, POSTROUTING] {
+        for chain in [SPOOFED, PREROUTING, OUTPUT, FORWARD, INPUT, POSTROUTING] {
             batch.flush_chain(chain);
         }
         self.add_rules(&mut batch, zones);
@@ -293,21 +297,27 @@ impl Firewall {
     }
 }
 
-/// Forwards a bridge's connections only to some TCP addresses. Another network's container is none.
+/// Lets a bridge connect only to some TCP addresses, also on the host. Another network's container is none.
 fn limit_egress(batch: &mut Batch, bridge: &str, addresses: &[SocketAddr]) {
     use Direction::{Destination, Source};
     let leaving = || Rule::new().interface(Source, bridge);
+
+    // The host's own connections, such as the proxy's, need their replies.
+    let (first, last) = NEIGHBOUR_DISCOVERY;
+    let icmp = leaving().protocol(libc::IPPROTO_ICMPV6 as u8);
+    batch.add_rule(INPUT, &icmp.icmp_types(first, last).accept());
+    batch.add_rule(INPUT, &leaving().known_connection().accept());
+
     for address in addresses {
         let (v6, prefix) = if address.is_ipv6() { (true, 128) } else { (false, 32) };
-        let to_host = leaving().outside_group(Destination, BRIDGE_GROUP).family(v6).network(
-            Destination,
-            &octets(address.ip()),
-            prefix,
-        );
+        let to_host = leaving().family(v6).network(Destination, &octets(address.ip()), prefix);
         let to_port = to_host.protocol(libc::IPPROTO_TCP as u8).port(address.port());
-        batch.add_rule(FORWARD, &to_port.accept());
+        batch.add_rule(INPUT, &to_port.clone().accept());
+        batch.add_rule(FORWARD, &to_port.outside_group(Destination, BRIDGE_GROUP).accept());
     }
-    batch.add_rule(FORWARD, &leaving().reject());
+    for chain in [INPUT, FORWARD] {
+        batch.add_rule(chain, &leaving().reject());
+    }
 }
 
 /// Exempts traffic between pods from the masquerading rules that follow.

@@ -37,7 +37,7 @@ pub struct BridgeOptions {
     pub gateway_mode_ipv6: GatewayMode,
     /// The bridge gets no IPv4 address.
     pub inhibit_ipv4: bool,
-    /// The only TCP addresses that its containers reach outside the host, if they are limited.
+    /// The only TCP addresses that its containers reach outside the network, if they are limited.
     pub egress: Option<Vec<SocketAddr>>,
     /// First part of the interfaces' names in containers.
     pub interface_prefix: String,
@@ -85,10 +85,11 @@ impl BridgeOptions {
                 }
                 "com.docker.network.host_ipv4" => parsed.host_ipv4 = Some(address(key, value)?),
                 "com.docker.network.host_ipv6" => parsed.host_ipv6 = Some(address(key, value)?),
+                EGRESS_OPTION if value == "none" => parsed.egress = Some(Vec::new()),
                 EGRESS_OPTION => {
                     let addresses =
                         value.split(',').map(str::parse).collect::<std::result::Result<_, _>>();
-                    let expected = "a list of ADDRESS:PORT, separated by commas";
+                    let expected = "none, or a list of ADDRESS:PORT, separated by commas";
                     parsed.egress = Some(addresses.map_err(|_| invalid(key, value, expected))?);
                 }
                 MTU => parsed.mtu = mtu(key, value)?,

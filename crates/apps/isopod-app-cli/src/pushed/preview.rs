@@ -171,7 +171,11 @@ fn overrides(project: &Project, branch: &str) -> Result<String> {
         for (key, _) in all.iter().filter(|(_, node)| node.get("external").is_none()) {
             let name = format!("{}_{key}", project.name);
             let definition = match section {
-                "networks" => json!({"name": name, "internal": true}),
+                "networks" => json!({
+                    "name": name,
+                    "internal": true,
+                    "driver_opts": {reach::NETWORK_OPTION: reach::NOWHERE},
+                }),
                 _ => json!({"name": name}),
             };
             definitions.insert(key.clone(), definition);

@@ -114,7 +114,12 @@ fn check_separation(fork: &Project) {
     assert_eq!(Vec::from_iter(fork.services.keys().chain(fork.disabled.keys())), SERVICES);
     for (key, node) in fork.volumes.iter().chain(&fork.networks) {
         assert_eq!(node.get("name").and_then(Node::as_str), Some(&*format!("{FORK}_{key}")));
-        assert!(["external", "driver", "driver_opts"].iter().all(|it| node.get(it).is_none()));
+        assert!(["external", "driver"].iter().all(|it| node.get(it).is_none()));
+    }
+    assert!(fork.volumes.values().all(|it| it.get("driver_opts").is_none()));
+    for network in fork.networks.values() {
+        let options = network.get("driver_opts").unwrap().to_json().to_string();
+        assert_eq!(options, r#"{"io.isopod.network.egress":"none"}"#);
     }
     assert!(
         fork.networks.values().all(|it| it.get("internal").and_then(Node::as_bool) == Some(true))

@@ -10,16 +10,23 @@ use crate::{Converter, Result};
 
 /// The entry of `driver_opts` that lists them, as for the engine's bridges.
 pub(crate) const OPTION: &str = "io.isopod.network.egress";
+/// The annotation by which a NetworkPolicy also keeps its pods from the programs of their node.
+const ISOLATE_NODE: &str = "isopod.io/isolate-node";
 
 impl Converter<'_> {
     /// Adds the addresses of a service's networks to its NetworkPolicy, if that limits its connections.
     pub(crate) fn open_egress(&self, workload: &Workload, objects: &mut [Object]) -> Result<()> {
         let mut rules = Vec::new();
+        let mut is_limited = false;
         for key in workload.networks.iter().map(|attachment| &attachment.network) {
-            // A preview makes production's networks internal, and they keep their options.
-            let network = self.all.networks.get(key).filter(|it| !it.internal);
-            let list = network.and_then(|it| it.driver_opts.get(OPTION));
-            for entry in list.into_iter().flat_map(|list| list.split(',')) {
+            let Some(network) = self.all.networks.get(key) else { continue };
+            let Some(list) = network.driver_opts.get(OPTION) else { continue };
+            is_limited = true;
+            if network.internal || list == "none" {
+                continue;
+            }
+
+            for entry in list.split(',') {
                 let invalid =
                     format!("its option {OPTION} has {entry:?}, which is not ADDRESS:PORT");
                 let address = entry
@@ -34,6 +41,9 @@ impl Converter<'_> {
                 && !policy.spec.egress.is_empty()
             {
                 policy.spec.egress.append(&mut rules);
+                if is_limited {
+                    policy.metadata.annotations.insert(ISOLATE_NODE, "true");
+                }
             }
         }
         Ok(())

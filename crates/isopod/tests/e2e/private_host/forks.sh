@@ -98,6 +98,10 @@ is first inside shop 'wget -qO- http://192.0.2.1:8080'
 for address in "$production" 192.0.2.1:8080; do
     fails unreachable inside "$night" "wget -qO- http://$address"
 done
+busybox httpd -p 2525 -h /etc
+gateway=$(isopod network inspect -f '{{(index .IPAM.Config 0).Gateway}}' "${night}_default")
+curl --silent --fail "http://$gateway:2525/hosts"
+fails refused inside "$night" "wget -qO- http://$gateway:2525/hosts"
 is "$night-web-1" isopod ps --all --filter "name=$night" --format '{{.Names}}'
 
 # It takes no new definition, gets no checkpoint, and raises no alert. No backup has it.

@@ -10,6 +10,8 @@ ip -n outside link set far up
 for port in 81 82; do
     ip netns exec outside busybox httpd -f -vv -p $port -h /etc 2>/run/outside-$port.log &
 done
+# A program of the host stands for its mail relay.
+busybox httpd -f -vv -p 83 -h /etc 2>/run/outside-83.log &
 echo '192.0.2.2 api.test' >>/etc/hosts
 
 mkdir laptop && cd laptop || exit
@@ -21,8 +23,8 @@ services:
     stop_grace_period: 0s
     restart: always
     labels: {isopod.io/copy-may-reach: "api.test:81"}
-    # It is healthy once it has tried the port that is closed to a copy, and has reached the open one.
-    command: sh -c 'until timeout 2 wget -qO- 192.0.2.2:82/hosts; wget -qO- $$HOST:81/hosts; do sleep 0.2; done; touch /ready; sleep 9999'
+    # It is healthy once it has tried the ports that are closed to a copy, and has reached the open one.
+    command: sh -c 'until for it in 2:82 1:83; do timeout 2 wget -qO- 192.0.2.$$it/hosts; done; wget -qO- $$HOST:81/hosts; do sleep 0.2; done; touch /ready; sleep 9999'
     environment: {HOST: "${HOST}"}
     healthcheck: {test: test -e /ready, interval: 500ms, retries: 600}
 YAML
@@ -34,13 +36,14 @@ isopod deploy init shop "${place[@]}"
 echo 192.0.2.2 | isopod env set "${place[@]}" -p shop HOST
 echo api.test | isopod env set "${place[@]}" -p shop --previews HOST
 git push "$HOME/shop.git" main
-closed=$(requests 82)
-[ "$closed" -gt 0 ]
+strays() { echo "$(requests 82) $(requests 83)"; }
+closed=$(strays)
+[[ $closed == [1-9]*' '[1-9]* ]]
 
 open=$(requests 81)
 git push "$HOME/shop.git" main:fix
 [ "$(requests 81)" -gt "$open" ]
-is "$closed" requests 82
+is "$closed" strays
 sed -i 's/api.test:81/api.test/' compose.yaml && git commit -qam broken
 fails 'expected HOST:PORT' git push "$HOME/shop.git" main:fix
 git push "$HOME/shop.git" :fix
@@ -49,4 +52,4 @@ open=$(requests 81)
 isopod backup
 isopod backup verify shop
 [ "$(requests 81)" -gt "$open" ]
-is "$closed" requests 82
+is "$closed" strays

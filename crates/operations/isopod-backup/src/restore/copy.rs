@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::reach::{NETWORK_OPTION, NOWHERE};
 use isopod_docker_types::{ContainerInspect, NetworkInspect, Volume};
 
 use crate::engine::{
@@ -228,6 +229,9 @@ impl Renaming<'_> {
             labels,
             ..NetworkInspect::default()
         };
+        if !self.is_online {
+            network.options.insert(NETWORK_OPTION.to_owned(), NOWHERE.to_owned());
+        }
     }
 
     /// Moves a container to the copy's networks, and takes away its published ports. `networks` has
