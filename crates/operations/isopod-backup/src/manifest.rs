@@ -115,6 +115,9 @@ pub(crate) struct Data {
     /// Whether `--exclude-files` has left some of its files out. Earlier releases did not record it.
     #[serde(default)]
     pub(crate) has_excluded_files: bool,
+    /// The patterns that have left them out, so that a restore can spare them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) exclude_files: Vec<String>,
     /// Its path in the backup, if a restore has renamed it, so that `owner` no longer leads there.
     #[serde(skip)]
     pub(crate) source: Option<PathBuf>,
@@ -340,6 +343,7 @@ impl Data {
             size_bytes: None,
             is_partial: false,
             has_excluded_files: false,
+            exclude_files: Vec::new(),
             source: None,
         }
     }

@@ -203,6 +203,7 @@ impl Selection {
                     outcome: outer.outcome,
                     is_partial: outer.is_partial,
                     has_excluded_files: outer.has_excluded_files,
+                    exclude_files: outer.exclude_files.clone(),
                     ..nested
                 });
             }

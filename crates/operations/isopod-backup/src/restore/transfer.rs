@@ -13,6 +13,7 @@ use crate::engine::is_mounted;
 use crate::manifest::{Data, Owner};
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
+use crate::save::inventory::is_excluded_file;
 
 /// Saved data, and the place that gets it.
 pub(super) struct Transfer<'a> {
@@ -115,6 +116,13 @@ impl<'a> Staged<'a> {
         occupied: &BTreeSet<PathBuf>,
         mut keep: impl FnMut(Replaced<'_>) -> Result<()>,
     ) -> Result<()> {
+        for (Transfer { data, .. }, stage) in &self.stages {
+            let (patterns, name) = (&data.exclude_files, data.name());
+            if !patterns.is_empty() {
+                stage.keep_excluded(|relative| is_excluded_file(patterns, &name, relative))?;
+            }
+        }
+
         for (Transfer { data, target }, stage) in &mut self.stages {
             let name = data.name();
             // The files that the backup lacks may exist only in the previous tree.

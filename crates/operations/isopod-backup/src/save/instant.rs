@@ -15,7 +15,7 @@ use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 use isopod_restic::{Content, Part, Writer};
 
-use super::inventory::{DumpCommand, Inventory, matches};
+use super::inventory::{DumpCommand, Inventory, is_excluded_file};
 use super::locks::Locks;
 use super::releases::Releases;
 use super::store::{Job, why_unreadable};
@@ -419,10 +419,7 @@ pub(super) fn parts(settings: &Settings, all: &[Data], indexes: &BTreeSet<usize>
         }
 
         let name = data.name();
-        part.excluding(move |relative| {
-            let path = format!("{name}/{}", relative.display());
-            patterns.iter().any(|pattern| matches(pattern, &path))
-        })
+        part.excluding(move |relative| is_excluded_file(&patterns, &name, relative))
     };
     indexes.iter().map(|index| part(&all[*index])).collect()
 }

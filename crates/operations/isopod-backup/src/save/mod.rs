@@ -7,7 +7,7 @@ mod engine;
 mod estimate;
 mod images;
 mod instant;
-mod inventory;
+pub(crate) mod inventory;
 mod locks;
 mod losses;
 mod nodes;

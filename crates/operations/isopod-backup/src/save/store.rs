@@ -249,6 +249,8 @@ impl Job<'_> {
 
             data.size_bytes = Some(report.size_bytes);
             data.has_excluded_files = report.has_excluded_files;
+            // A file that fits a pattern may appear only after this backup.
+            data.exclude_files.clone_from(&self.settings.exclude_files);
             data.is_partial = report.is_stored && !gaps.is_empty();
             if !report.is_stored {
                 data.outcome = Outcome::Failed;

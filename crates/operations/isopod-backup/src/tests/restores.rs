@@ -298,6 +298,20 @@ fn a_dump_is_loaded_if_files_of_its_volume_were_excluded() {
 }
 
 #[test]
+fn a_restore_spares_the_files_that_its_backup_has_excluded() {
+    let Some(world) = World::new("restore beside excluded files") else { return };
+    let machine = world.machine_with_image("a");
+    let run = |script| machine.ok("run --rm --network none -v data:/d -w /d demo sh -c", script);
+    run("mkdir -p films/a logs; echo old | tee rows films/a/1 logs/x.log; chown 7 films/a");
+    machine.ok("backup --exclude-files volume/data/films --exclude-files *.log", "");
+    run("echo new | tee rows later films/a/1 logs/y.log");
+
+    machine.ok("restore --volume data --yes", "");
+    let state = run("echo $(grep -r . * | sort; stat -c %u films/a)");
+    assert_eq!(state, "films/a/1:new logs/x.log:old logs/y.log:new rows:old 7\n");
+}
+
+#[test]
 fn a_repeated_restore_starts_what_the_killed_one_has_stopped() -> io::Result<()> {
     let Some(world) = World::new("repeated restore of a volume") else { return Ok(()) };
     let machine = world.machine_with_image("a");

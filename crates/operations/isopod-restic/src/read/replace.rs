@@ -109,6 +109,34 @@ impl Stage {
         has_files(&self.target).map_err(Error::file("read", &self.target))
     }
 
+    /// Gives the tree those of the target's entries that the backup has left out on purpose. They are
+    /// hard links, so the previous tree stays whole. Nothing may write to the target meanwhile.
+    pub fn keep_excluded(&self, is_excluded: impl Fn(&Path) -> bool) -> Result<()> {
+        let Some(place) = &self.path else { return Ok(()) };
+        let keep = || -> io::Result<()> {
+            let mut pending = vec![PathBuf::new()];
+            while let Some(directory) = pending.pop() {
+                let (old, new) = (self.target.join(&directory), place.join(&directory));
+                // A link in either tree may lead anywhere.
+                if !is_directory(&old)? || !is_directory(&new)? {
+                    continue;
+                }
+                for entry in fs::read_dir(&old)? {
+                    let name = entry?.file_name();
+                    if is_stage(&name) {
+                        continue;
+                    }
+                    match is_excluded(&directory.join(&name)) {
+                        true => link_tree(&old.join(&name), &new.join(&name))?,
+                        false => pending.push(directory.join(name)),
+                    }
+                }
+            }
+            Ok(syncfs(fs::File::open(place.parent().unwrap_or(place))?)?)
+        };
+        keep().map_err(Error::file("keep the excluded files of", &self.target))
+    }
+
     /// Puts the tree in its target's place, and returns where the previous one is now, if anywhere.
     ///
     /// With `keeps_previous`, that place is permanent. Otherwise [`remove_stage`] frees it.
@@ -147,6 +175,43 @@ impl Drop for Stage {
             remove(path).ok();
         }
     }
+}
+
+fn is_directory(path: &Path) -> io::Result<bool> {
+    // With a slash at its end, a path would follow a link.
+    match path.components().as_path().symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        metadata => Ok(metadata?.is_dir()),
+    }
+}
+
+/// Repeats a file or a tree with hard links. A mount point becomes an empty directory.
+fn link_tree(from: &Path, to: &Path) -> io::Result<()> {
+    let mut pending = vec![(from.to_owned(), to.to_owned())];
+    while let Some((from, to)) = pending.pop() {
+        let metadata = from.symlink_metadata()?;
+        if !metadata.is_dir() {
+            match fs::hard_link(&from, &to) {
+                // Some network file systems have no hard links.
+                Err(error) if metadata.is_file() && error.kind() != ErrorKind::AlreadyExists => {
+                    fs::copy(from, to)?;
+                }
+                linked => linked?,
+            }
+            continue;
+        }
+
+        DirBuilder::new().mode(0o700).create(&to)?;
+        chown(&to, Some(metadata.uid()), Some(metadata.gid()))?;
+        fs::set_permissions(&to, metadata.permissions())?;
+        if !is_mount_point(CWD, &from) {
+            for entry in fs::read_dir(&from)? {
+                let name = entry?.file_name();
+                pending.push((from.join(&name), to.join(name)));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn has_files(root: &Path) -> io::Result<bool> {

@@ -451,6 +451,7 @@ pub(super) fn host_data(manifest: &Manifest, project: &str, source: &Path) -> Op
         outcome: outer.outcome,
         is_partial: outer.is_partial,
         has_excluded_files: outer.has_excluded_files,
+        exclude_files: outer.exclude_files.clone(),
         ..nested.clone()
     })
 }
