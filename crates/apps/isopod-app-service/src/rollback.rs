@@ -2,6 +2,7 @@
 //!
 //! A rollback brings back a release's variables. A database has its password in its data, though.
 //! So a variable that is marked as one keeps its present value, unless the data returns too.
+//! A key or token that was replaced is probably revoked, so it returns only if that is the whole rollback.
 
 pub(crate) mod target;
 
@@ -17,6 +18,9 @@ use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 use crate::variables::{effective_variables, find_source};
+
+const SECRET_WORDS: [&str; 7] =
+    ["CREDENTIALS", "KEY", "PASS", "PASSWD", "PASSWORD", "SECRET", "TOKEN"];
 
 /// The request of `rollback`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,7 +60,9 @@ pub async fn plan_rollback<'a, R: Runtime>(
     application: &'a Application,
     request: RollbackRequest<'_>,
 ) -> Result<RollbackPlan<'a>, R::Error> {
-    let mut passwords = effective_variables(site).await?;
+    let mut secrets = effective_variables(site).await?;
+    secrets.retain(|name, variable| variable.is_password || is_secret(name, &variable.value));
+    let mut passwords = secrets.clone();
     passwords.retain(|_, variable| variable.is_password);
 
     let target = choose_target(site, application, request, &passwords).await?;
@@ -65,7 +71,16 @@ pub async fn plan_rollback<'a, R: Runtime>(
         site.report(Event::Warning(&format!("release {number} failed later: {late_failure}")));
     }
     let mut plan = RollbackPlan { target, revisions: Vec::new(), restored: None };
-    if passwords.is_empty() {
+    let changes_more = match application.current_release() {
+        Some(current) if secrets.len() > passwords.len() && !request.restores_data => {
+            differs_beyond(site, [current, target], request.services, &secrets).await?
+        }
+        _ => false,
+    };
+    if !changes_more {
+        secrets.clone_from(&passwords);
+    }
+    if secrets.is_empty() {
         return Ok(plan);
     }
 
@@ -73,6 +88,7 @@ pub async fn plan_rollback<'a, R: Runtime>(
     for (id, services) in returning(target, request.services) {
         match find_source(site, id).await? {
             Some(source) => sources.push((source, services)),
+            None if passwords.is_empty() => {}
             None => warn_of_earlier(site, &services, "its files were not stored"),
         }
     }
@@ -84,6 +100,16 @@ pub async fn plan_rollback<'a, R: Runtime>(
     for (source, services) in sources {
         let mut variables = source.stored.clone();
         variables.extend(passwords.clone());
+        for (name, variable) in &mut variables {
+            let Some(present) = secrets.get(name).filter(|it| it.value != variable.value) else {
+                continue;
+            };
+            site.report(Event::Note(&format!("{name} is a secret, and keeps its present value.")));
+            variable.clone_from(present);
+        }
+        if variables == source.stored {
+            continue;
+        }
         // A limited key may have stored a password, so none may grant a privilege.
         let is_confined = true;
         match Revision::new(source, services.clone(), &variables, is_confined) {
@@ -104,6 +130,16 @@ pub async fn plan_rollback<'a, R: Runtime>(
 #[must_use]
 pub fn kept_equivalent(application: &Application, number: u64) -> Option<u64> {
     history::rollback_target(application, Some(number), &[]).ok().map(|release| release.number)
+}
+
+/// Reports whether a variable has the name of a secret, or is a URL with a password.
+fn is_secret(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let has_password = value.split_once("://").is_some_and(|(_, rest)| {
+        let authority = rest.split('/').next().unwrap_or(rest);
+        authority.split_once('@').is_some_and(|(login, _)| login.contains(':'))
+    });
+    has_password || name.split('_').any(|word| SECRET_WORDS.iter().any(|it| word.ends_with(it)))
 }
 
 /// Warns that services get the passwords of their release, and not the present ones.

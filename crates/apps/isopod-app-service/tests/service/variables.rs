@@ -283,3 +283,25 @@ fn only_changes_that_were_stored_after_a_rollback_go_out_with_the_next() {
     fake.variables.own.remove("WEB_MODE");
     greet_many_times(&mut fake, None);
 }
+
+#[test]
+fn a_replaced_secret_returns_only_if_that_is_the_whole_rollback() {
+    let roll_back_to = |fake: &Fake, number| {
+        let request = RollbackRequest { to: Some(number), ..RollbackRequest::default() };
+        let plan = now(plan_rollback(fake, &fake.record, request)).unwrap();
+        let mut revised = plan.revisions.iter().filter_map(|it| it.after.services.get("web"));
+        revised.next().map(|web| web.labels("environment")["GREETING"].trim().to_owned())
+    };
+    let url = "postgres://shop:new@db/shop";
+    for (name, value, kept) in
+        [("PASSWORD", "new", true), ("GREETING", url, true), ("GREETING", "new", false)]
+    {
+        let mut fake = deployed();
+        fake.set(name, "old");
+        fake.up(Version { web: (2, "ok"), ..FIRST });
+        fake.set(name, value);
+
+        assert_eq!(roll_back_to(&fake, 2).as_deref(), kept.then_some(value), "{name}={value}");
+        assert_eq!(roll_back_to(&fake, 3), None, "{name}={value}");
+    }
+}
