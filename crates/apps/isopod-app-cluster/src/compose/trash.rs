@@ -35,7 +35,7 @@ const ENTRY_TYPE: &str = "isopod.io/trash";
 const OBJECT_TYPE: &str = "isopod.io/trash-object";
 /// The label of all objects of an entry, with its ID. They lack the project's, so no command of the
 /// project takes them for its own.
-const LABEL: &str = "isopod.io/trash";
+const LABEL: &str = isopod_kube_replicas::TRASH_LABEL;
 /// The kinds that hold the record, the releases and their files. A release creates all others.
 const STORES: [Resource; 2] = [Resource::SECRETS, Resource::CONFIG_MAPS];
 const TIDY_INTERVAL: Duration = Duration::from_secs(30);

@@ -33,6 +33,8 @@ pub use {
 pub const CLASS: &str = "replicated";
 /// The label that names a claim's group within its namespace.
 pub const GROUP_LABEL: &str = "isopod.io/replica-group";
+/// The label of a claim that holds a deleted claim's volume in the trash.
+pub const TRASH_LABEL: &str = "isopod.io/trash";
 /// The annotation of a Node that has drbd-utils: `ready`, or what else it lacks.
 const SUPPORT_ANNOTATION: &str = "isopod.io/replication";
 /// The provisioner of [`CLASS`]. Claims are recognized by their provisioner, because a cluster may

@@ -222,7 +222,9 @@ impl Controller<'_> {
 
     /// Returns the sum of the claims' requests, at least [`MIN_BYTES`] and rounded up to a MiB.
     fn requested_bytes(&self, record: &Record) -> u64 {
-        let claims = self.claims_of(record);
+        let mut claims = self.claims_of(record);
+        // A group cannot shrink, so it must not grow by a request that ends within a week.
+        claims.retain(|_, claim| claim.label(crate::TRASH_LABEL).is_none());
         let sizes = claims.values().filter_map(|claim| claim.spec.resources.requests.get(STORAGE));
         let sizes = sizes.map(|size| u64::try_from(size.units()).unwrap_or(u64::MAX));
         let sum = sizes.fold(0, u64::saturating_add).max(MIN_BYTES);
