@@ -57,6 +57,7 @@ pub use exec::Exec;
 pub use firewall::BlockedIngress;
 pub use lifecycle::Selection;
 pub use logs::{LogRequest, print as print_logs, read as read_logs};
+pub use moving::machines::safeguards::{Safeguards, SiteAccess, set_site_access};
 pub use moving::{MOVE, ask, nodes, run_moves};
 pub use one_off::{Overrides, run as run_one_off};
 pub use processes::COMMANDS as PROJECT_COMMANDS;

@@ -17,6 +17,7 @@ pub mod channel;
 mod cluster;
 pub mod document;
 mod launcher;
+mod moves;
 mod operations;
 pub mod record;
 mod recovery;
@@ -34,6 +35,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 pub use launcher::launch_agent;
+pub use moves::serve_moves;
 pub use rehearsal::resume_rehearsal;
 pub use report::status_part;
 pub use repository::{adopt_credentials, backup_variables};

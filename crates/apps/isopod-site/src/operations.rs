@@ -129,7 +129,7 @@ fn no_channel(name: &str) -> String {
     format!("there is no channel {name}; see `isopod site show`")
 }
 
-fn read() -> Result<Record> {
+pub(crate) fn read() -> Result<Record> {
     Ok(store::read(Cluster::of_this_machine()?.as_ref())?.content)
 }
 

@@ -106,9 +106,12 @@ impl Losses {
         Ok(())
     }
 
-    /// Adds the backups or alerts of the old machine, which `command` sets up on the new one.
-    pub(super) fn add_safeguard(&mut self, name: &str, command: &str) {
-        self.add(name, &format!("the new machine has none: set them up first, with `{command}`"));
+    /// Adds a heartbeat that must stay, since it also watches another container of the old machine.
+    pub(super) fn add_heartbeat(&mut self, name: &str, other: &str) {
+        let reason = format!(
+            "it watches {other} too: add one to the new machine with `isopod site alerts add`"
+        );
+        self.add(&format!("heartbeat {name}"), &reason);
     }
 
     fn add(&mut self, subject: &str, reason: &str) {

@@ -26,7 +26,7 @@ use super::super::engine_proxy::{self, Authorities, ProxyFiles};
 use super::access::{self, Account, Login};
 use super::peer::{GREETING, LINE_MAX_BYTES, PREAMBLE_LINES_MAX, Peer, read_line, write_answer};
 use super::record::{Files, Incoming, Move, Side};
-use super::safeguards::Safeguard;
+use super::safeguards::Safeguards;
 
 /// The project's name is the first line of the input, since a script for `ssh` must be constant.
 const SCRIPT: &str = r#"read -r project; [ "$(id -u)" = 0 ] || sudo="sudo -n"
@@ -42,7 +42,7 @@ pub(super) enum Request {
     Resume,
     /// Answers with the [`Entry`] of each path that exists.
     Look(BTreeSet<PathBuf>),
-    /// Answers with the set of each [`Safeguard`] that the machine has.
+    /// Answers with the machine's [`Safeguards`].
     Safeguards,
 
     // On the source.
@@ -72,9 +72,12 @@ pub(super) enum Request {
     ImportHistory(Box<Archive>),
     /// Answers with lines for the user.
     ImportPushes(Box<Bundle>),
+    /// Answers with the cause for each that cannot be added.
+    ImportSafeguards(Safeguards),
     Expect {
         side: Side,
         requested_at_s: i64,
+        heartbeats: BTreeMap<String, Value>,
     },
     Revoke,
 }
@@ -242,7 +245,8 @@ impl Machine {
                 json!(files.latest_move()?)
             }
             Request::Look(paths) => json!(look(paths)?),
-            Request::Safeguards => json!(Safeguard::of_this_machine()?),
+            Request::Safeguards => json!(Safeguards::of_this_machine()?),
+            Request::ImportSafeguards(safeguards) => json!(safeguards.add_here()?),
             Request::CreateKey => json!(access::create_key(files)?),
             Request::Connect { logins, host_keys } => json!(self.connect(logins, &host_keys)?),
             Request::ExportTls(hosts) => json!(self.export_tls(hosts)?),
@@ -260,9 +264,10 @@ impl Machine {
                 json!(account.admit(project, &public_key)?)
             }
             Request::ImportCertificates(certificates) => json!(self.import(&certificates)?),
-            Request::Expect { side, requested_at_s } => {
+            Request::Expect { side, requested_at_s, heartbeats } => {
                 let authorized_keys = account.authorized_keys();
-                json!(files.save_incoming(&Incoming { side, requested_at_s, authorized_keys })?)
+                let incoming = Incoming { side, requested_at_s, authorized_keys, heartbeats };
+                json!(files.save_incoming(&incoming)?)
             }
             Request::Revoke => json!(access::revoke(&account.authorized_keys(), project)?),
         })

@@ -16,7 +16,7 @@ mod forwarder;
 mod peer;
 mod planning;
 mod record;
-mod safeguards;
+pub(crate) mod safeguards;
 mod target;
 mod worker;
 

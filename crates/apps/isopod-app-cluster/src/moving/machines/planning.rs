@@ -14,7 +14,7 @@ use isopod_client::{Endpoint, install};
 use isopod_command::Parsed;
 use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, containers, is_copy, jobs, label_filter};
-use isopod_docker_types::ContainerSummary;
+use isopod_docker_types::{ContainerSummary, Filters};
 
 use super::super::engine_proxy::is_in_zone;
 use super::super::losses::Losses;
@@ -23,7 +23,7 @@ use super::super::record::{EngineData, Workload};
 use super::super::releases::LeftBehind;
 use super::agent::{Agent, Entry, Request};
 use super::forwarder;
-use super::safeguards::Safeguard;
+use super::safeguards::Safeguards;
 use crate::engine::Engine;
 use crate::wait_timeout;
 use mounts::Fate;
@@ -53,6 +53,8 @@ pub(super) struct Proposal {
     pub(super) rows: BTreeSet<String>,
     pub(super) losses: Losses,
     left_releases: LeftBehind,
+    /// The settings that the target gets.
+    safeguards: Safeguards,
     workload: Workload,
     /// The services whose schedules are active.
     scheduled: BTreeSet<String>,
@@ -109,11 +111,9 @@ impl<'a> Planner<'a> {
             self.check_target(target).await?;
         }
 
-        let mut left_safeguards: BTreeSet<Safeguard> =
-            self.source.agent.call(&Request::Safeguards).await?;
+        let mut safeguards: Safeguards = self.source.agent.call(&Request::Safeguards).await?;
         if let Some(target) = &mut self.target {
-            let present: BTreeSet<Safeguard> = target.agent.call(&Request::Safeguards).await?;
-            left_safeguards.retain(|it| !present.contains(it));
+            safeguards.keep_missing(&target.agent.call(&Request::Safeguards).await?);
         }
 
         let left_releases = self.plan_history().await?;
@@ -135,13 +135,26 @@ impl<'a> Planner<'a> {
         let domains = self.describe_domains(&mut rows).await?;
         let mut losses = Losses::default();
         losses.add_engine_peers(engine, name, &self.containers).await?;
-        for (name, command) in left_safeguards.iter().map(Safeguard::describe) {
-            losses.add_safeguard(name, &format!("{command} --host {}", self.target_endpoint));
+        let all = engine.containers().list(false, &Filters::default()).await?;
+        if let Some(other) = all.iter().find(|it| self.containers.iter().all(|own| own.id != it.id))
+        {
+            for name in std::mem::take(&mut safeguards.heartbeats).keys() {
+                losses.add_heartbeat(name, other.name());
+            }
         }
+        rows.extend(safeguards.rows());
         rows.extend(losses.rows());
 
-        let mut proposal =
-            Proposal { rows, losses, left_releases, workload, scheduled, domains, paths };
+        let mut proposal = Proposal {
+            rows,
+            losses,
+            left_releases,
+            safeguards,
+            workload,
+            scheduled,
+            domains,
+            paths,
+        };
         self.describe_data(&mut proposal).await?;
         if self.target.is_none() {
             proposal.rows.insert("install\tisopod\ton the new machine".to_owned());

@@ -57,6 +57,9 @@ pub(super) struct Move {
     pub(super) healthy: BTreeSet<String>,
     /// The version of each transfer with which the project returns.
     pub(super) verdicts: BTreeMap<String, Verdict>,
+    /// The names of the receivers that the target pings in the source's place.
+    #[serde(default)]
+    pub(super) heartbeats: BTreeSet<String>,
     /// The containers that stand for the project's routes on the source.
     pub(super) forwarders: Vec<String>,
     /// The reason why requests to the source do not reach the target.
@@ -73,6 +76,9 @@ pub(super) struct Incoming {
     pub(super) requested_at_s: i64,
     /// The file that admits the source's key.
     pub(super) authorized_keys: PathBuf,
+    /// The receivers that this machine pings once the move stands, by name.
+    #[serde(default)]
+    pub(super) heartbeats: BTreeMap<String, serde_json::Value>,
 }
 
 /// The directory of an application's files.
@@ -103,6 +109,7 @@ impl Move {
             broken_urls: BTreeSet::new(),
             healthy: BTreeSet::new(),
             verdicts: BTreeMap::new(),
+            heartbeats: BTreeSet::new(),
             forwarders: Vec::new(),
             forwarding_failure: None,
             stopped_at_ms: 0,

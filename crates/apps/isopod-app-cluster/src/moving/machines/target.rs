@@ -21,6 +21,7 @@ use super::super::engine_side;
 use super::agent::own_engine;
 use super::peer::{GREETING, Order, read_line, write_answer};
 use super::record::{Files, Incoming};
+use super::safeguards::Safeguards;
 use super::{access, forwarder};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -168,7 +169,7 @@ impl Target {
     }
 
     async fn commit(&self, incoming: &Incoming) -> Result<Vec<String>> {
-        let Incoming { side, .. } = incoming;
+        let Incoming { side, heartbeats, .. } = incoming;
         engine_side::restore_restarts(&self.engine, &side.containers).await?;
         // A reboot since the start has left them stopped.
         for container in side.containers_to_start() {
@@ -179,7 +180,12 @@ impl Target {
         let apps = self.engine.apps();
         apps.set_place(&self.project, Place::Engine).await?;
         apps.run(&self.project, &apps::request("move", Operation::Record(None))).await?;
-        Ok(pairs(incoming).values().filter_map(Pair::drop_empty_aside).collect())
+
+        // A receiver that gets no pings raises its own alarm, so a failure is only a note.
+        let pings = Safeguards { heartbeats: heartbeats.clone(), ..Safeguards::default() };
+        let mut notes = pings.add_here()?;
+        notes.extend(pairs(incoming).values().filter_map(Pair::drop_empty_aside));
+        Ok(notes)
     }
 
     /// A container that is gone cannot be started by a request that is still on its way.

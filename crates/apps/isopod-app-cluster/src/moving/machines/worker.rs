@@ -23,7 +23,7 @@ use super::super::record::Container;
 use super::super::{domains, engine_side};
 use super::peer::{Order, Peer};
 use super::record::{Files, Move};
-use super::{access, forwarder};
+use super::{access, forwarder, safeguards};
 
 /// The tries of a step on the target that the move can do without.
 const OPTIONAL_ATTEMPTS: u32 = 3;
@@ -200,6 +200,13 @@ impl Worker {
         engine_side::remove_containers(&self.engine, &self.record.side.containers).await?;
         let notes: Vec<String> = self.insist(&Order::Commit)?;
         self.record.progress.notes.extend(notes);
+        for name in &self.record.heartbeats {
+            if let Err(error) = safeguards::remove_heartbeat(name) {
+                let note =
+                    format!("The old machine still pings {name}, which hides an outage: {error:#}");
+                self.record.progress.notes.insert(note);
+            }
+        }
         if self.is_abandoned() {
             self.record.progress.failure = Some("the target was abandoned".to_owned());
         }

@@ -24,6 +24,7 @@ use crate::engine::Engine;
 use crate::moving::machines::access::{Admission, Login};
 use crate::moving::machines::agent::{Agent, Entry, Request, Tls};
 use crate::moving::machines::record::{Move, Side};
+use crate::moving::machines::safeguards::Safeguards;
 use crate::moving::record::{EngineData, Workload};
 use crate::moving::{engine_proxy, engine_side, releases};
 
@@ -83,6 +84,7 @@ impl Planner<'_> {
         let others = addresses.into_iter().filter(|address| *address != login.address);
         logins.extend(others.map(|address| Login { address, ..login.clone() }));
         let login = self.source.agent.call(&Request::Connect { logins, host_keys }).await?;
+        self.send_safeguards(target, &proposal.safeguards).await?;
 
         let place = Place::Elsewhere { host: self.source_url() };
         let exported = target.agent.call(&Request::ExportHistory).await;
@@ -107,7 +109,26 @@ impl Planner<'_> {
         }
 
         let url = self.target_endpoint.to_string();
-        Ok(Move { domains: proposal.domains, ..Move::new(created?, url, login, requested_at_s) })
+        let heartbeats = proposal.safeguards.heartbeats.into_keys().collect();
+        Ok(Move {
+            domains: proposal.domains,
+            heartbeats,
+            ..Move::new(created?, url, login, requested_at_s)
+        })
+    }
+
+    /// Sets up the target's backups and alerts, so that the application is at no time without them.
+    async fn send_safeguards(&self, target: &mut Machine, all: &Safeguards) -> Result<()> {
+        let request =
+            Request::ImportSafeguards(Safeguards { heartbeats: BTreeMap::new(), ..all.clone() });
+        let failures: Vec<String> = target.agent.call(&request).await?;
+        ensure!(
+            failures.is_empty() || self.flags.on("force"),
+            "{}\nCorrect that, or set up others there with `isopod site`; --force accepts the loss",
+            failures.join("\n")
+        );
+        failures.iter().for_each(warn);
+        Ok(())
     }
 
     fn source_url(&self) -> String {
@@ -154,7 +175,9 @@ impl Planner<'_> {
 
         // A reboot of the target must not start them while the source may run.
         engine_side::disable_restarts(&target.engine.client, &target_side.containers).await?;
-        target.agent.call::<()>(&Request::Expect { side: target_side, requested_at_s }).await?;
+        let heartbeats = proposal.safeguards.heartbeats.clone();
+        let expect = Request::Expect { side: target_side, requested_at_s, heartbeats };
+        target.agent.call::<()>(&expect).await?;
         self.send_pushes(target).await?;
         Ok(source_side)
     }
