@@ -81,12 +81,12 @@ pub(crate) const PARTS: &[Part] = &[
     Part::new(
         "explain",
         "Say why a container, a compose service or a Kubernetes object is unhealthy",
-        isopod_kubectl::explain_main,
+        |arguments| isopod_kubectl::explain_main(arguments, CONCEAL),
     ),
     #[cfg(feature = "cluster")]
-    Part::internal("kube-project", isopod_kube_cli::command_main),
+    Part::internal("kube-project", kube_project),
     #[cfg(feature = "cluster")]
-    Part::internal("kube-report", isopod_kubectl::report_main),
+    Part::internal("kube-report", |arguments| isopod_kubectl::report_main(arguments, CONCEAL)),
     #[cfg(feature = "cluster")]
     Part::internal("kube-control", isopod_kube_cli::command_main),
     #[cfg(feature = "cluster")]
@@ -181,6 +181,18 @@ pub(crate) const PARTS: &[Part] = &[
 pub(crate) fn is_link(arguments: &[std::ffi::OsString]) -> bool {
     let name = arguments.first().and_then(|program| std::path::Path::new(program).file_name());
     PARTS.iter().flat_map(|part| part.links).any(|link| name == Some(link.as_ref()))
+}
+
+#[cfg(feature = "cluster")]
+const CONCEAL: isopod_kubectl::Conceal =
+    |client, report| Box::pin(isopod_kube_cli::conceal(client, report));
+
+/// Runs a process of a project's release or move. A move takes the site's backups and alerts along.
+#[cfg(feature = "cluster")]
+fn kube_project(arguments: Vec<std::ffi::OsString>) -> i32 {
+    #[cfg(feature = "operations")]
+    isopod_site::serve_moves();
+    isopod_kube_cli::command_main(arguments)
 }
 
 /// Runs `backup` or `restore`, with the site's credentials for the storage if it has any.

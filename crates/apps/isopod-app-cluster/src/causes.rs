@@ -85,7 +85,10 @@ impl Narrator {
                 }
             }
             if self.printed.insert(finding.problem.clone()) {
-                let lines = self.kubectl.describe(&finding);
+                let mut lines = self.kubectl.describe(&finding);
+                for namespace in BTreeSet::from_iter(objects.iter().map(|it| it.namespace())) {
+                    lines = crate::conceal::conceal_text(client, namespace, lines).await;
+                }
                 writeln!(crate::console::stderr(), "{}", lines.trim_start_matches('\n')).ok();
             }
         }

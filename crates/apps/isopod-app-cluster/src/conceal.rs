@@ -1,17 +1,15 @@
 //! Keeps stored variables out of a report on pods, which people paste into tickets.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use anyhow::Result;
-use isopod_app::Source;
+use isopod_app::{Source, StoredVariables};
 use isopod_app_service::Secrets;
 use isopod_diagnosis::Report;
-use isopod_kube_client::{Client, Config, Query};
+use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::Secret;
 
-use crate::Address;
 use crate::compose::history::SOURCE_TYPE;
 use crate::compose::{document, variables};
 
@@ -19,12 +17,12 @@ const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
 /// Conceals the present values of the applications in a report's namespaces, and those of their kept
 /// releases. If they cannot be read, it withholds the logs.
-pub async fn conceal(address: &Address, report: &mut Report) {
+pub async fn conceal(client: &Client, report: &mut Report) {
     let mut namespaces = BTreeSet::from_iter(report.problems.iter().map(|it| it.namespace.clone()));
     namespaces.remove("");
 
     for namespace in namespaces {
-        let secrets = read(address, &namespace).await;
+        let secrets = read(client, &namespace).await.map(Secrets::of);
         for problem in report.problems.iter_mut().filter(|it| it.namespace == namespace) {
             let Ok(secrets) = &secrets else {
                 problem.log = Vec::from_iter(problem.log.first().map(|_| WITHHELD.to_owned()));
@@ -38,12 +36,16 @@ pub async fn conceal(address: &Address, report: &mut Report) {
     }
 }
 
-async fn read(address: &Address, namespace: &str) -> Result<Secrets> {
-    // The report is of the cluster that kubectl finds, which may be that of `~/.kube/config`.
-    let path = address.kubeconfig.as_deref().map(Path::new);
-    let config = Config::load(path, address.context.as_deref())?;
-    let client = &Client::new(&config, crate::MANAGER)?;
+/// Conceals the same values in a text about a namespace's pods, or else withholds it.
+pub(crate) async fn conceal_text(client: &Client, namespace: &str, text: String) -> String {
+    match read(client, namespace).await {
+        Ok(all) => Secrets::of(all).conceal(text),
+        Err(_) => format!("\n  {WITHHELD}"),
+    }
+}
 
+/// Returns the present variables of a namespace's applications, and those of their kept releases.
+pub(crate) async fn read(client: &Client, namespace: &str) -> Result<Vec<StoredVariables>> {
     let list = async |kind: &str| {
         let query = Query { fields: format!("type={kind}"), ..Query::in_namespace(namespace) };
         match objects::list::<Secret>(client, &query).await {
@@ -60,7 +62,7 @@ async fn read(address: &Address, namespace: &str) -> Result<Secrets> {
     for secret in list(SOURCE_TYPE).await? {
         all.push(document::decode::<Source>(&secret)?.stored);
     }
-    Ok(Secrets::of(all))
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -72,14 +74,16 @@ mod tests {
     #[tokio::test]
     async fn a_log_is_withheld_if_the_cluster_cannot_be_asked() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), "clusters: [").unwrap();
-        let kubeconfig = Some(file.path().display().to_string());
-        let address = Address { kubeconfig, ..Address::default() };
+        let text = "{current-context: a, contexts: [{name: a, context: {cluster: a}}],
+            clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]}";
+        std::fs::write(file.path(), text).unwrap();
+        let config = isopod_kube_client::Config::load(Some(file.path()), None).unwrap();
+        let client = Client::new(&config, crate::MANAGER).unwrap();
 
         let log = vec!["password=secret".to_owned()];
         let problem = Problem { namespace: "shop".into(), log, ..Problem::default() };
         let mut report = Report { problems: vec![problem], ..Report::default() };
-        Box::pin(conceal(&address, &mut report)).await;
+        Box::pin(conceal(&client, &mut report)).await;
         assert_eq!(report.problems[0].log, [WITHHELD]);
     }
 }

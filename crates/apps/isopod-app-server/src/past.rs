@@ -212,7 +212,8 @@ impl<'a> Past<'a> {
         let (record, name) = (&self.record, &self.record.name);
         if let Some(found) = &self.on_cluster {
             let variables = found.deployed.variables().await?;
-            let mask = Mask::new(&variables.own);
+            let released = found.deployed.released_variables().await?;
+            let mask = Mask::new(variables.own.iter().chain(released.iter().flatten()));
             let services = services_of(record);
             let (text, gaps) =
                 isopod_app_cluster::read_logs(&found.deployed, &services, since, until).await?;

@@ -116,8 +116,7 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     }
     if let Some(operand) = flags.operands.iter().find(|operand| is_url(operand)) {
         ensure!(flags.operands.len() == 1, "a URL must be the only operand");
-        let (name, mut report) = url::trace(flags, &connection, operand).await?;
-        cluster::conceal(flags, &mut report).await;
+        let (name, report) = url::trace(flags, &connection, operand).await?;
         return if is_json { Ok(print_json(&report)?) } else { print(&name, &report) };
     }
     check_no_cluster_is_meant(flags, &connection)?;
@@ -138,9 +137,6 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
             }
         };
         reports.push((operand.as_str(), report));
-    }
-    for (_, report) in &mut reports {
-        cluster::conceal(flags, report).await;
     }
 
     if is_json {

@@ -55,7 +55,7 @@ use std::path::Path;
 use isopod_app_cluster::Exit;
 use isopod_command::{Command, Dialect, Program, Request, Syntax};
 
-pub use isopod_app_cluster::names_manifests;
+pub use isopod_app_cluster::{conceal, names_manifests};
 #[cfg(feature = "offers")]
 pub use offers::process::{Mesos, MesosMaster, MesosNode};
 pub use operations::upgrade_trial_main;

@@ -623,7 +623,7 @@ pub(super) async fn explain(
     if keeps_logs {
         write!(text, "\n  Its log: {kubectl} logs -n {} {}", query.namespace, label(applied)).ok();
     }
-    text
+    crate::conceal::conceal_text(client, &query.namespace, text).await
 }
 
 /// Logs the state of a pod that holds a release up. Its findings may quote its output, so they go

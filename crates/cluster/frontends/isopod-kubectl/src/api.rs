@@ -70,6 +70,11 @@ impl Api {
         })
     }
 
+    /// Returns the connection, whose requests impersonate nobody.
+    pub(crate) fn connection(&self) -> &Client {
+        &self.client
+    }
+
     pub(crate) fn server(&self) -> &str {
         self.client.server()
     }

@@ -46,6 +46,7 @@ use std::fmt::Display;
 use std::io::Write;
 
 use anyhow::{Result, anyhow};
+pub use explain::Conceal;
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
 use isopod_command::{Command, Flag, Group, Kind, Operands, Parsed, Program, Request};
 use isopod_kube_client::Error;
@@ -146,7 +147,8 @@ fn takes_next_word(word: &str) -> bool {
 }
 
 /// Runs `isopod explain`.
-pub fn explain_main(arguments: Vec<OsString>) -> i32 {
+pub fn explain_main(arguments: Vec<OsString>, conceal: Conceal) -> i32 {
+    explain::CONCEAL.get_or_init(|| conceal);
     dispatch(
         "isopod",
         &[&explain::EXPLAIN],
@@ -155,7 +157,8 @@ pub fn explain_main(arguments: Vec<OsString>) -> i32 {
 }
 
 /// Runs `isopod kube-report`, through which `status` and `explain` ask about the cluster.
-pub fn report_main(arguments: Vec<OsString>) -> i32 {
+pub fn report_main(arguments: Vec<OsString>, conceal: Conceal) -> i32 {
+    explain::CONCEAL.get_or_init(|| conceal);
     dispatch("isopod", &[&explain::REPORT], arguments)
 }
 

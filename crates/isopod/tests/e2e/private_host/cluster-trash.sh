@@ -109,6 +109,8 @@ echo newest-key | isopod env set --cluster -p shop --no-release KEY
 isopod kubectl patch -n shop deployment/db --type json --patch \
     '[{"op": "add", "path": "/spec/template/spec/containers/0/command", "value": ["sh", "-c", "echo refused $KEY; exit 1"]}]'
 await sh -c 'isopod explain shop | grep "refused <stored KEY>"'
+await sh -c 'isopod explain -n shop deployment/db | grep "refused <stored KEY>"'
+await sh -c 'isopod search-logs -p shop --grep refused | grep "refused <stored KEY>"'
 
 # A claim that backups leave out stays so in the trash.
 isopod kubectl annotate -n shop pvc/rows isopod.io/backup=false

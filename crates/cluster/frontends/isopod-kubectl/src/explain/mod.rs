@@ -3,14 +3,16 @@
 mod evidence;
 mod ingresses;
 
+use std::sync::OnceLock;
+
 use anyhow::{Context, Result, bail};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use isopod_base::times::Timestamp;
 use isopod_command::output::{print_json, sanitize};
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_diagnosis::Report;
 use isopod_http::Url;
-use isopod_kube_client::{Query, Resource};
+use isopod_kube_client::{Client, Query, Resource};
 use isopod_kube_diagnosis::{ALL_KINDS, Cluster, Coverage, Destination, Reach};
 
 use crate::session::{CONNECTION, Session};
@@ -18,6 +20,11 @@ use crate::{Action, notice, say};
 
 /// The flags that an advised command repeats. Credentials are never printed.
 const REPEATED_FLAGS: [&str; 5] = ["kubeconfig", "context", "cluster", "user", "server"];
+
+/// Removes the stored variables of applications from a report. This area does not know them.
+pub type Conceal = for<'a> fn(&'a Client, &'a mut Report) -> LocalBoxFuture<'a, ()>;
+
+pub(crate) static CONCEAL: OnceLock<Conceal> = OnceLock::new();
 
 pub(crate) static EXPLAIN: Action = Action {
     names: &["explain"],
@@ -56,12 +63,18 @@ pub(crate) static REPORT: Action = Action {
 };
 
 async fn report(session: Session) -> Result<()> {
-    let report = match session.flags.operands.first() {
+    let mut report = match session.flags.operands.first() {
         Some(url) => trace(&session, url).await?,
         None if session.flags.on("brief") => survey(&session, Coverage::Availability).await?,
         None => survey(&session, Coverage::Everything).await?,
     };
+    conceal(&session, &mut report).await;
     Ok(print_json(&report)?)
+}
+
+async fn conceal(session: &Session, report: &mut Report) {
+    let conceal = CONCEAL.get().expect("each entry point sets it");
+    conceal(session.client.connection(), report).await;
 }
 
 async fn explain(session: Session) -> Result<()> {
@@ -71,7 +84,7 @@ async fn explain(session: Session) -> Result<()> {
         Some(other) => bail!("invalid output {other:?}: expected json"),
     };
     let namespace = session.flags.get("namespace");
-    let reports = match &session.flags.operands[..] {
+    let mut reports = match &session.flags.operands[..] {
         [] => {
             let subject =
                 namespace.map_or("cluster".to_owned(), |name| format!("namespace/{name}"));
@@ -96,6 +109,9 @@ async fn explain(session: Session) -> Result<()> {
         }
         _ => named(&session).await?,
     };
+    for (_, report) in &mut reports {
+        conceal(&session, report).await;
+    }
 
     if is_json {
         let problems = reports.iter().flat_map(|(_, report)| &report.problems);
