@@ -100,7 +100,7 @@ expect "served by ${remote#pod/}, guests: Grace"
 show isopod status
 
 say "4. The entries outlive the services"
-quietly isopod down --cluster "$app" | tail -n 1
+quietly isopod down --cluster --accept stop "$app" | tail -n 1
 quietly isopod up --cluster "$app"
 expect "guests: Grace"
-quietly isopod down --cluster --volumes "$app" | tail -n 1
+quietly isopod down --cluster --volumes --accept stop --accept delete:entries "$app" | tail -n 1

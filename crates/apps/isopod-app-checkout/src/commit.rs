@@ -20,13 +20,14 @@ pub enum Provenance {
     Checkout,
     /// They were pushed, fetched or unpacked. Git must not look at them: the configuration in an
     /// archive's `.git` could make it run any command.
-    Sent(Option<Commit>),
+    Sent(Option<Commit>, Lineage),
     /// A client has uploaded them, and has asked Git itself.
     Uploaded(Box<Upload>),
 }
 
-/// The ancestors that a release names. A commit that runs and is further back counts as missing.
-const ANCESTORS_MAX: usize = 5000;
+/// The arguments of `git` whose output [`parse_ancestors`] reads. A commit that runs and is further
+/// back counts as missing.
+pub const ANCESTORS_QUERY: [&str; 2] = ["rev-list", "--max-count=5000"];
 const SHORT_ID_DIGITS: usize = 10;
 
 /// The place of a checkout's files in the history of their repository. Whatever Git cannot tell is empty.
@@ -48,13 +49,19 @@ pub fn parse_commit(text: &str) -> Commit {
     Commit { id: next(), author: next(), subject: next(), ..Commit::default() }
 }
 
+/// Reads the answer to [`ANCESTORS_QUERY`].
+#[must_use]
+pub fn parse_ancestors(text: &str) -> Vec<String> {
+    text.lines().map(|id| id.chars().take(SHORT_ID_DIGITS).collect()).collect()
+}
+
 impl Provenance {
     /// Returns the commit that has the files of a project's directory.
     #[must_use]
     pub fn commit(&self, directory: &Path) -> Option<Commit> {
         match self {
             Self::Checkout => checkout_commit(directory),
-            Self::Sent(commit) => commit.clone(),
+            Self::Sent(commit, _) => commit.clone(),
             Self::Uploaded(upload) => upload.commit.clone(),
         }
     }
@@ -64,7 +71,7 @@ impl Provenance {
     pub fn upload(&self) -> Option<&Upload> {
         match self {
             Self::Uploaded(upload) => Some(upload),
-            Self::Checkout | Self::Sent(_) => None,
+            Self::Checkout | Self::Sent(..) => None,
         }
     }
 
@@ -79,7 +86,7 @@ impl Provenance {
     fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
         match self {
             Self::Checkout => {}
-            Self::Sent(_) => return Lineage::default(),
+            Self::Sent(_, lineage) => return lineage.clone(),
             Self::Uploaded(upload) => return upload.lineage.clone(),
         }
         let lines = |words: &[&str]| git(directory, words).unwrap_or_default();
@@ -87,9 +94,8 @@ impl Provenance {
         let mut lineage = Lineage::default();
         // The history of a shallow clone, as CI makes them, ends anywhere.
         if lines(&["rev-parse", "--is-shallow-repository"]).trim() == "false" {
-            let count = format!("--max-count={ANCESTORS_MAX}");
-            let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
-            lineage.ancestors = lines(&["rev-list", &count, "HEAD"]).lines().map(short).collect();
+            lineage.ancestors =
+                parse_ancestors(&lines(&[&ANCESTORS_QUERY[..], &["HEAD"]].concat()));
             let root = lines(&["rev-list", "--first-parent", "--max-parents=0", "HEAD"]);
             root.trim().clone_into(&mut lineage.root);
         }

@@ -17,7 +17,10 @@ mod received;
 #[cfg(test)]
 mod tests;
 
-pub use commit::{COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit};
+pub use commit::{
+    ANCESTORS_QUERY, COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_ancestors,
+    parse_commit,
+};
 pub use parcel::{Loaded, Parcel};
 pub use promotion::promoted_image;
 pub use received::Upload;

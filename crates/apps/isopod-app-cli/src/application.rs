@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_api::{Change, Request, Restart};
+use isopod_app_commands::{Backend, ensure_success};
 use isopod_app_server::waiting_text;
 use isopod_app_service::consent;
 use isopod_client::Endpoint;
@@ -67,6 +69,21 @@ pub(super) async fn current_record(session: &Session, name: &str) -> Result<Opti
         Lookup::Known(record) => Some(*record),
         Lookup::Unknown | Lookup::Unsupported => None,
     })
+}
+
+/// Reports whether the engine runs a server's application of this name. A move creates the containers
+/// of one whose place is still elsewhere.
+pub(super) async fn is_guarded(session: &Session, name: &str) -> Result<bool> {
+    let record = current_record(session, name).await?;
+    Ok(record.is_some_and(|it| it.is_guarded() && it.place == Place::Engine))
+}
+
+/// Fails if a server's application may start no container, as while its data is half replaced.
+pub(super) async fn check_startable(session: &Session, name: &str) -> Result<()> {
+    let flags = Parsed::default();
+    let site = site::Site::new(site::Router::to_engine(session, &flags)?, &flags, name);
+    let request = Request { is_dry_run: true, ..site.request(Change::Restart(Restart::default())) };
+    ensure_success(site.backend.change(request, &mut |_| {}).await?).map(drop)
 }
 
 /// Returns the place of an application, or `None` if the engine keeps no records.

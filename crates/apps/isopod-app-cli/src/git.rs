@@ -160,7 +160,12 @@ impl Checkout {
         let flags = self.point_at(files, up::UP.flags, flags)?;
         let flags = up::as_deployment(&flags)?;
         let commit = read_commit(&self.home.join("repository.git"), commit)?;
-        let sent = up::Sent { tree: files, commit: Some(&commit), checked_variables: None };
+        let sent = up::Sent {
+            tree: files,
+            commit: Some(&commit),
+            ancestors: &[],
+            checked_variables: None,
+        };
         up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await
     }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use isopod_app_commands::named_files;
+use isopod_client::api::apps::Place;
 use isopod_compose_executor::ProjectFiles;
 use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
@@ -18,7 +19,13 @@ pub(super) async fn recall(
     files: &ProjectFiles,
 ) -> Result<Option<Parsed>> {
     let Some(name) = files.name() else { return Ok(None) };
-    let Some(record) = application::current_record(session, name).await? else { return Ok(None) };
+    let record = match application::current_record(session, name).await? {
+        Some(record) if record.place == Place::Engine || flags.off("cluster") => Some(record),
+        // `up` reports a cluster that does not answer.
+        Some(_) => application::find_record(session, name).await.unwrap_or_default(),
+        None => None,
+    };
+    let Some(record) = record else { return Ok(None) };
     let directory = match files.without_variables() {
         Ok(found) => found.project.directory.clone(),
         Err(_) => PathBuf::from(flags.get("project-directory").unwrap_or(".")),

@@ -98,15 +98,19 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     executor.remove_volumes = false;
     let released = released_images(&session, &flags, &project, service).await?;
     let is_released = !released.ids.is_empty();
+    let is_guarded = application::is_guarded(&session, &project.name).await?;
     executor.supervision.image_ids = released.ids;
     let options = UpOptions {
         services,
         no_deps: flags.on("no-deps") || released.skips_dependencies,
-        no_recreate: is_released,
+        no_recreate: is_released || is_guarded,
         remove_orphans: removes_orphans(&project, &flags),
         prepare: true,
         ..UpOptions::default()
     };
+    if is_guarded {
+        check_on_server(&session, &project, name, &options).await?;
+    }
     let images = Images::new(&session, &project, &flags);
     ensure_images(
         &executor,
@@ -152,6 +156,31 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let code = code?;
     hooks?;
     Ok(code)
+}
+
+/// Fails if `run` would use half-replaced data of a server's application, or change its services.
+async fn check_on_server(
+    session: &Session,
+    project: &Project,
+    name: &str,
+    options: &UpOptions,
+) -> Result<()> {
+    application::check_startable(session, &project.name).await?;
+
+    let record = application::current_record(session, &project.name).await?.unwrap_or_default();
+    let Some(current) = record.current_release() else { return Ok(()) };
+    // A renamed database would start beside its predecessor, on the same data.
+    for dependency in ordered(project, &options.services, options.no_deps) {
+        ensure!(
+            dependency.name == name
+                || current.services.contains_key(&dependency.name)
+                || dependency.items("volumes").is_empty(),
+            "release {} has no service {}: deploy it first, or add --no-deps",
+            current.number,
+            dependency.name
+        );
+    }
+    Ok(())
 }
 
 /// Reports whether the container gets a TTY: as a flag says, or else if a user is at a terminal.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::Change;
-use isopod_app_checkout::{Provenance, Upload};
+use isopod_app_checkout::{Lineage, Provenance, Upload};
 use isopod_app_cluster::UpRequest;
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN,
@@ -124,7 +124,7 @@ pub(super) static COMPOSE_UP: Command = Command {
     usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
     summary: "Create and start the services of a compose file, as docker compose does",
     details: "Takes the flags of `up`, but changes the containers from here, and leaves them as \
-              they are after a failure. With --host ssh://USER@HOST or a Git URL, it is `up`.",
+              they are after a failure. With --host ssh://USER@HOST, a Git URL or a server's application, it is `up`.",
     examples: &[("compose up -d", "Start the project in the current directory in the background")],
     flags: UP_TABLES,
     operands: Operands::AtLeast(0),
@@ -148,7 +148,7 @@ pub(super) static CREATE: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Create the containers of services without starting them",
     examples: &[("compose create", "Create all containers of a project")],
-    flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
+    flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, ACCEPT, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(run(session, flags, Mode::Create, Origin::Checkout)),
     ..Command::DEFAULT
@@ -230,6 +230,8 @@ pub(super) struct Sent<'a> {
     /// The top of its files.
     pub(super) tree: &'a Path,
     pub(super) commit: Option<&'a Commit>,
+    /// As in [`Lineage`]. Only a Git push has them.
+    pub(super) ancestors: &'a [String],
     /// The variables with which a limited key's project was checked. With others it might do what
     /// the key may not.
     pub(super) checked_variables: Option<&'a StoredVariables>,
@@ -272,7 +274,10 @@ impl<'a> Origin<'a> {
     pub(super) fn provenance(self) -> Provenance {
         match self {
             Self::Checkout => Provenance::Checkout,
-            Self::Sent(sent) => Provenance::Sent(sent.commit.cloned()),
+            Self::Sent(sent) => {
+                let lineage = Lineage { ancestors: sent.ancestors.to_vec(), ..Lineage::default() };
+                Provenance::Sent(sent.commit.cloned(), lineage)
+            }
             Self::Uploaded(uploaded) => Provenance::Uploaded(uploaded.upload.clone().into()),
         }
     }
@@ -377,13 +382,22 @@ pub(super) fn is_attached(flags: &Parsed) -> bool {
 async fn run(
     session: Rc<Session>,
     mut flags: Parsed,
-    mode: Mode,
+    mut mode: Mode,
     origin: Origin<'_>,
 ) -> Result<i32> {
     let checkout = origin.sent().map(|it| it.tree);
     let provenance = origin.provenance();
 
     let mut files = origin.read_files(&flags);
+    // Only a release is reviewed. An engine that does not answer is reported once the files have loaded.
+    let is_guarded = match files.name() {
+        Some(name) => application::is_guarded(&session, name).await,
+        None => Ok(false),
+    };
+    if mode == Mode::Compose && matches!(is_guarded, Ok(true)) {
+        mode = Mode::Release;
+    }
+
     let is_from_laptop = mode == Mode::Release
         && matches!(origin, Origin::Checkout)
         && session.client.endpoint.is_ssh();
@@ -422,6 +436,7 @@ async fn run(
     }
 
     let read = read?;
+    let is_guarded = is_guarded?;
     // A generator that has failed leaves such a file, and `--remove-orphans` would remove everything.
     ensure!(!read.found.project.services.is_empty(), "no service selected");
     if let Some(checked) = origin.checked_variables() {
@@ -433,7 +448,7 @@ async fn run(
 
     let rule = match origin.upload() {
         Some(upload) => DataRule::Uploaded(upload),
-        None if mode == Mode::Release => DataRule::Application,
+        None if mode == Mode::Release || is_guarded => DataRule::Application,
         None => DataRule::Checkout,
     };
     let loaded = prepare(&session, &flags, read, checkout, rule).await?;
@@ -444,7 +459,7 @@ async fn run(
             .is_none_or(|it| first_up::is_first(&it.releases));
 
     let own_flags = Parsed::with_operands(&flags, Vec::new());
-    let code = run_on_engine(Rc::clone(&session), flags, mode, &loaded, origin).await?;
+    let code = run_on_engine(Rc::clone(&session), flags, mode, &loaded, origin, is_guarded).await?;
     if is_first && code == 0 {
         let site =
             site::Site::new(site::Router::to_engine(&session, &own_flags)?, &own_flags, name);
@@ -460,6 +475,7 @@ async fn run_on_engine(
     mode: Mode,
     loaded: &Loaded,
     origin: Origin<'_>,
+    is_guarded: bool,
 ) -> Result<i32> {
     let checkout = origin.sent().map(|it| it.tree);
     let project = &loaded.project;
@@ -471,7 +487,7 @@ async fn run_on_engine(
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
-    let release_origin = (mode == Mode::Release).then_some(origin);
+    let release_origin = (mode == Mode::Release || is_guarded).then_some(origin);
     let draft = is_owned
         .then(|| Draft::new(&session, loaded, release_origin, &executor, &options, &flags))
         .transpose()?;
@@ -480,7 +496,7 @@ async fn run_on_engine(
     // Everything that can be checked is, before the first build.
     check_safeguards(&flags, is_owned, is_release && !is_attached)?;
     routes::check(project)?;
-    match draft.as_ref().filter(|_| is_release) {
+    match draft.as_ref().filter(|_| is_release || is_guarded) {
         Some(draft) => draft.check().await?,
         None => routes::check_domains(&session.client, project).await?,
     }
@@ -494,7 +510,7 @@ async fn run_on_engine(
     if flags.on("dry-run") {
         return dry_run(&executor, project, &options, &flags, mode).await;
     }
-    if is_attached {
+    if is_attached || (options.no_start && is_guarded) {
         application::review(&session, &flags, &project.name, review::attachment).await?;
     }
     if let Some(checkout) = checkout {
@@ -508,9 +524,7 @@ async fn run_on_engine(
         https::prepare_project(&session, project, &services, &flags).await?;
     }
     let images = if is_release && is_owned {
-        for repository in logins::remember(&session.client, project).await? {
-            writeln!(stderr(), "The application keeps your login for {repository}")?;
-        }
+        remember_logins(&session, project, &flags).await?;
         Images::for_release(&session, project, &flags)
     } else {
         Images::new(&session, project, &flags)
@@ -566,6 +580,19 @@ async fn run_on_engine(
         reported => reported?,
     }
     Ok(0)
+}
+
+/// Stores the registry logins that `--accept` names. This release pulls with the user's own anyway.
+async fn remember_logins(session: &Session, project: &Project, flags: &Parsed) -> Result<()> {
+    let accepted = flags.list("accept").iter().cloned().collect();
+    let outcome = logins::remember(&session.client, project, &accepted).await?;
+    for repository in outcome.stored {
+        writeln!(stderr(), "The application keeps your login for {repository}")?;
+    }
+    for loss in outcome.withheld.iter().filter(|_| session.client.endpoint.is_ssh()) {
+        writeln!(stderr(), "For pushes and colleagues, --accept {} stores your login", loss.id)?;
+    }
+    Ok(())
 }
 
 /// Fails if `--backup` or `--rehearse` is given to an `up` that the engine does not run.

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use isopod_app_commands::flags::{CLUSTER, PROJECT_WITH_SHORT_FORMS};
 use isopod_compose::{UpOptions, ordered};
 use isopod_compose_executor::{ImageOptions, Watcher, ensure_images, plan_up};
@@ -11,10 +11,10 @@ use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::session::Session;
 
 use super::build::Images;
-use super::cluster;
 use super::console::Console;
 use super::foreground::Interrupts;
 use super::project::load;
+use super::{application, cluster};
 
 static FLAGS: &[Flag] = &[
     boolean("no-up", ' ', "Do not build and start the services first"),
@@ -40,6 +40,11 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
         return Err(found.refusal("watch", "use `up`"));
     }
+    ensure!(
+        !application::is_guarded(&session, &project.name).await?,
+        "{} is a server's application, which `watch` would change outside a release: use `up`",
+        project.name
+    );
 
     let watcher = Watcher::new(&project, &services)?;
     let console = Console::new(&flags);

@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_client::api::apps::{Application, Outputs, Place, Source, VariableUpdate, Variables};
+use isopod_client::api::apps::{
+    Application, Outputs, Place, Source, StoredVariables, VariableUpdate, Variables,
+};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -162,14 +164,8 @@ impl Deployed {
         let name = Some(self.name.clone());
         let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
         let volumes = Volumes::Keep { flags: "--cluster --volumes" };
-        let removal = Removal {
-            named,
-            is_dry_run,
-            volumes,
-            skips_trash,
-            accepted: accepted.clone(),
-            is_sent: false,
-        };
+        let removal =
+            Removal { named, is_dry_run, volumes, skips_trash, accepted: accepted.clone() };
         removal::remove(&self.connection.client, &project, &self.query, removal).await
     }
 
@@ -223,6 +219,11 @@ impl Deployed {
     /// Returns the outputs of its last releases.
     pub async fn outputs(&self) -> Result<Outputs> {
         release::output::read(&self.connection.client, &self.name, &self.query).await
+    }
+
+    /// Returns the variables that its logs may hold: its namespace's, with those of kept releases.
+    pub async fn released_variables(&self) -> Result<Vec<StoredVariables>> {
+        crate::conceal::read(&self.connection.client, &self.query.namespace).await
     }
 
     /// Returns the stored variables, with their values.

@@ -102,7 +102,7 @@ impl Deployed {
     pub async fn scale(&self, replicas: &BTreeMap<String, u32>) -> Result<()> {
         let Self { connection, query, name, .. } = self;
         let client = &connection.client;
-        let is_guarded = !self.record.as_ref().is_ok_and(|record| !record.is_guarded());
+        let is_guarded = isopod_app::parent_of(name).is_none();
         let work = async {
             let controllers = Controllers::read(client, query).await?;
             let claims = volumes::Deployed::read(client, query).await?.claims;

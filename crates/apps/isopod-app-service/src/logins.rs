@@ -4,12 +4,13 @@
 //! login applies to one repository only, so that a limited key cannot use it to pull the
 //! registry's other images.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use http::Method;
-use isopod_app::{Logins, Variable, parent_of};
+use isopod_app::{Logins, Loss, LossClass, Variable, parent_of};
 use isopod_base::times::Timestamp;
 use isopod_client::{Client, ClientError, Payload, image_path};
 use isopod_compose::Project;
@@ -29,6 +30,15 @@ pub enum Pull {
     Done,
     /// The application has no login for it.
     NoLogin,
+}
+
+/// The result of [`remember`].
+#[derive(Default)]
+pub struct Remembered {
+    /// The repositories whose logins were stored.
+    pub stored: Vec<String>,
+    /// The consents for the logins that the application lacks.
+    pub withheld: BTreeSet<Loss>,
 }
 
 /// Pulls an image with an application's login.
@@ -62,11 +72,17 @@ pub async fn stored(engine: &Client, application: &str) -> Result<Logins, Client
     Ok(all)
 }
 
-/// Stores those of the user's logins that a project's images need. Returns their repositories.
+/// Stores those of the user's logins that a project's images need, as far as they are `accepted`. An
+/// expired login of the same user is renewed without that.
 ///
 /// # Errors
 /// The engine was lost.
-pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>, ClientError> {
+pub async fn remember(
+    engine: &Client,
+    project: &Project,
+    accepted: &BTreeSet<String>,
+) -> Result<Remembered, ClientError> {
+    let mut withheld = BTreeSet::new();
     let known = stored(engine, &project.name).await?;
     let mut new = Logins::new();
     for service in project.services.values().filter(|service| service.at("build").is_none()) {
@@ -82,15 +98,42 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
         // Only a private image needs a login, and an expired one must not replace one that works.
         let is_public =
             is_public_here(&image).await || is_readable(engine, &image, ANONYMOUS).await;
-        if !is_public && is_readable(engine, &image, &value).await {
-            let time = Timestamp::now().rfc3339();
-            let revision = isopod_base::id::full()[..REVISION_LENGTH].to_owned();
-            new.insert(repository, Variable { value, revision, time, is_password: false });
+        if is_public || !is_readable(engine, &image, &value).await {
+            continue;
         }
+
+        let loss = disclosure(&repository);
+        if !loss.is_accepted(accepted) {
+            // A token that can only read must not give way to one that may do more.
+            if let Some(present) = present
+                && is_readable(engine, &image, &present.value).await
+            {
+                continue;
+            }
+            let former = present.and_then(|it| serde_json::from_str::<AuthConfig>(&it.value).ok());
+            if former.is_none_or(|it| it.username != login.username) {
+                withheld.insert(loss);
+                continue;
+            }
+        }
+
+        let time = Timestamp::now().rfc3339();
+        let revision = isopod_base::id::full()[..REVISION_LENGTH].to_owned();
+        new.insert(repository, Variable { value, revision, time, is_password: false });
     }
 
     let is_stored = engine.apps().store_logins(&project.name, &new).await?;
-    Ok(if is_stored { new.into_keys().collect() } else { Vec::new() })
+    Ok(Remembered { stored: new.into_keys().filter(|_| is_stored).collect(), withheld })
+}
+
+/// Returns the loss of storing the user's login for a repository.
+#[must_use]
+pub fn disclosure(repository: &str) -> Loss {
+    let text = format!(
+        "your login for {repository} would be stored where the application's administrators can \
+         read it: log in with a token that can only read"
+    );
+    Loss::new(LossClass::Expose, repository, text)
 }
 
 /// Returns `REGISTRY/PATH`, unless the image is an official one, or its name is invalid.

@@ -75,21 +75,6 @@ pub(crate) fn diagnose(
     Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
 }
 
-/// Conceals the stored variables in what a report quotes of pods.
-pub(crate) async fn conceal(flags: &Parsed, report: &mut isopod_diagnosis::Report) {
-    if report.problems.iter().all(|problem| problem.namespace.is_empty()) {
-        return;
-    }
-    let words = connection_words(flags).unwrap_or_default();
-    let value = |flag: &str| words.iter().find_map(|it| it.strip_prefix(flag)).map(String::from);
-    let address = Address {
-        kubeconfig: value("--kubeconfig="),
-        context: value("--context="),
-        ..Address::default()
-    };
-    Box::pin(isopod_app_cluster::conceal(&address, report)).await;
-}
-
 /// Returns the certificate of the private CA of the cluster that [`connection_words`] selects.
 ///
 /// Any failure gives `None`. The CA may be absent or unreadable for this user, and without it a
@@ -243,9 +228,10 @@ fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Ce
     }
     faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
 
-    let Overview { records, jobs, gaps, failed_orders, .. } = overview?;
+    let Overview { records, jobs, open_ports, gaps, failed_orders, .. } = overview?;
     faults.extend(crate::jobs::missed_on_cluster(&jobs));
     faults.extend(failed_releases(records));
+    faults.extend(open_ports.into_iter().map(|loss| Fault::new(loss.id, loss.text)));
     ensure!(gaps.is_empty(), "{}", gaps.join("; "));
     Ok(with_failures(survey.certificates, &failed_orders))
 }

@@ -3,9 +3,28 @@
 //! An ordinary release has none. A question that people meet every day teaches them to say yes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Commit, Loss, LossClass, Release};
+
+/// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
+const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
+const UPLOAD_DIRECTORIES: [&str; 3] = ["attachments", "upload", "uploads"];
+/// Directories whose files a program or a package manager makes again.
+const SCRATCH_DIRECTORIES: [&str; 11] = [
+    "__pycache__",
+    "cache",
+    "etc",
+    "node_modules",
+    "postfix",
+    "run",
+    "site-packages",
+    "static",
+    "staticfiles",
+    "tmp",
+    "vendor",
+];
 
 /// A writable mount of a volume or of a host's path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +105,8 @@ pub struct Present {
     pub mounts: Vec<Mount>,
     /// The sources among the proposal's to which another application writes, with that one's record.
     pub foreign: BTreeMap<String, Application>,
+    /// The data outside any volume, by the names of the containers that the release replaces or removes.
+    pub unmounted: BTreeMap<String, BTreeSet<PathBuf>>,
 }
 
 /// A `down` as the review sees it.
@@ -119,16 +140,11 @@ pub fn release(
     let abandoned = Vec::from_iter(unused_data(present, proposal).filter(is_new));
     losses.extend(abandoned);
     losses.extend(hidden_files(present, proposal));
+    losses.extend(present.unmounted.iter().map(unmounted_data));
     losses.extend(competing_replicas(&present.mounts, &proposal.contested));
     losses.extend(older_commit(application, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
-    losses.extend(proposal.exposed_ports.iter().map(|(port, service)| {
-        let text = format!(
-            "port {port} of {service} is open to the whole network: publish it as 127.0.0.1:{port}:…, \
-             or as 0.0.0.0:{port}:… if it must stay open"
-        );
-        Loss::new(LossClass::Expose, port, text)
-    }));
+    losses.extend(proposal.exposed_ports.iter().map(|(port, service)| open_port(port, service)));
 
     if let Some(takeover) = other_project(application, proposal) {
         // These would only repeat that the projects differ.
@@ -137,6 +153,16 @@ pub fn release(
         losses.insert(takeover);
     }
     losses
+}
+
+/// Returns the loss of a port that should be private.
+#[must_use]
+pub fn open_port(port: &str, service: &str) -> Loss {
+    let text = format!(
+        "port {port} of {service} is open to the whole network: publish it as 127.0.0.1:{port}:…, \
+         or as 0.0.0.0:{port}:… if it must stay open"
+    );
+    Loss::new(LossClass::Expose, port, text)
 }
 
 /// Returns the losses of `down`.
@@ -167,12 +193,12 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
     losses
 }
 
-/// Returns the losses of an `up` that stays attached, and stops the services when it ends.
+/// Returns the losses of an `up` that makes no release, since it stays attached or starts nothing.
 #[must_use]
 pub fn attachment(application: &Application) -> BTreeSet<Loss> {
     let name = &application.name;
     let text =
-        format!("{name} would change without a review, and stop with this command: add --wait");
+        format!("{name} would change outside a release, and be left stopped: use `up --wait`");
     application.is_guarded().then(|| Loss::new(LossClass::Stop, name, text)).into_iter().collect()
 }
 
@@ -205,6 +231,43 @@ pub fn competing_replicas<'a>(
         let text = format!("several replicas of {service} would write to {source}, and destroy it");
         Loss::new(LossClass::Share, subject(source), text)
     })
+}
+
+/// Returns the data among the `added` paths of a container's own layer: databases, and directories
+/// with uploads. Nearly every program writes caches and logs there, so only a known name counts.
+#[must_use]
+pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
+    let is_scratch = |path: &Path| {
+        let mut names = path.iter().filter_map(OsStr::to_str);
+        names.any(|name| name.starts_with('.') || SCRATCH_DIRECTORIES.contains(&name))
+    };
+    let has_name = |path: &Path, names: &[&str]| names.iter().any(|name| path.ends_with(name));
+    let parents = BTreeSet::from_iter(added.iter().filter_map(|path| path.parent()));
+
+    let mut data = BTreeSet::new();
+    for path in added.iter().filter(|path| !is_scratch(path) && !parents.contains(path.as_path())) {
+        let found = match path.extension().and_then(OsStr::to_str) {
+            _ if has_name(path, &DATABASE_MARKS) => path.parent(),
+            Some("db" | "sqlite" | "sqlite3") => Some(path.as_path()),
+            Some(_) => path.ancestors().find(|it| has_name(it, &UPLOAD_DIRECTORIES)),
+            // This may be one of the empty directories that programs make at their start.
+            None => None,
+        };
+        data.extend(found.map(Path::to_owned));
+    }
+    // PostgreSQL has its mark in each database's directory too.
+    let all = data.clone();
+    data.retain(|path| !path.ancestors().skip(1).any(|above| all.contains(above)));
+    data
+}
+
+fn unmounted_data((container, paths): (&String, &BTreeSet<PathBuf>)) -> Loss {
+    let paths = Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ");
+    let text = format!(
+        "{container} has {paths} in no volume, so that goes with the container: save it with \
+         `isopod cp`, and mount a volume there, or a tmpfs if it need not last"
+    );
+    Loss::new(LossClass::Abandon, container, text)
 }
 
 /// Finds the new mounts that would put an empty directory over the project's files, as the
@@ -523,8 +586,29 @@ mod tests {
     }
 
     #[test]
+    fn only_databases_and_uploads_count_as_data_outside_a_volume() {
+        for (added, expected) in [
+            ("/app/db.sqlite3 /app/log.txt /app/a.pyc", "/app/db.sqlite3"),
+            ("/www/uploads /www/uploads/2027 /www/uploads/2027/a.png", "/www/uploads"),
+            ("/pg/PG_VERSION /pg/base/1/PG_VERSION", "/pg"),
+            ("/www/uploads /www/uploads/2027 /www/uploads/.htaccess", ""),
+            ("/tmp/a.db /var/cache/a.db /root/.pki/cert9.db /etc/aliases.db", ""),
+        ] {
+            let data = data_among(&Vec::from_iter(added.split(' ').map(PathBuf::from)));
+            let data = Vec::from_iter(data.iter().filter_map(|path| path.to_str()));
+            assert_eq!(data.join(" "), expected, "{added}");
+        }
+    }
+
+    #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 19] = [
+        let cases: [(Edit, &str); 20] = [
+            (
+                |_, present, _| {
+                    present.unmounted.extend([("web-1".into(), ["/a.db".into()].into())])
+                },
+                "abandon:web-1",
+            ),
             (|_, _, new| new.contested = vec![mount("db", "rows")], "share:rows"),
             (
                 |_, _, new| {

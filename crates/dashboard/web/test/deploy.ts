@@ -193,7 +193,7 @@ volumes: { ${volume}: {} }
     await type("Definition", project("other"));
     await press("Check and preview");
     await see("taken runs on the cluster", page.getByRole("alert"));
-    await isopod("down", "--cluster", "--project-name", "taken");
+    await isopod("down", "--cluster", "--project-name", "taken", "--accept=stop");
   });
 
   scenario("a deployed volume is browsed, backed up and restored", "backups", async () => {

@@ -25,6 +25,8 @@ pub struct Project {
     pub networks: BTreeMap<String, Node>,
     /// Volumes that services use.
     pub volumes: BTreeMap<String, Node>,
+    /// The names of the volumes that disabled services use, by their keys.
+    pub disabled_volumes: BTreeMap<String, String>,
     /// Secrets that services use.
     pub secrets: BTreeMap<String, Node>,
     /// Configurations that services use.
@@ -86,6 +88,7 @@ impl Project {
             disabled: BTreeMap::new(),
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            disabled_volumes: BTreeMap::new(),
             secrets: BTreeMap::new(),
             configs: BTreeMap::new(),
             extensions: Vec::new(),
@@ -152,6 +155,11 @@ impl Project {
         let kept: Vec<String> =
             crate::ordered(self, named, false).iter().map(|service| service.name.clone()).collect();
         self.disabled.extend(self.services.extract_if(.., |name, _| !kept.contains(name)));
+        for (key, volume) in &self.volumes {
+            let is_used = self.disabled.values().any(|service| service.uses("volumes", key));
+            let name = volume.get("name").and_then(Node::as_str).filter(|_| is_used);
+            self.disabled_volumes.extend(name.map(|name| (key.clone(), name.to_owned())));
+        }
         for (section, all) in [
             ("networks", &mut self.networks),
             ("volumes", &mut self.volumes),

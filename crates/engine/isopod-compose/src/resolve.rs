@@ -58,6 +58,7 @@ pub(crate) fn finish(
     }
     project.networks = resources(project, whole, "networks", skip)?;
     project.volumes = resources(project, whole, "volumes", skip)?;
+    project.disabled_volumes = disabled_volumes(project, whole);
     project.secrets = resources(project, whole, "secrets", skip)?;
     project.configs = resources(project, whole, "configs", skip)?;
     if !skip.consistency {
@@ -221,6 +222,18 @@ fn resources(
         found.insert(key.clone(), resource(section, key, node.clone(), &project.name)?);
     }
     Ok(found)
+}
+
+/// Returns the names of the disabled services' volumes. A faulty declaration is reported only once
+/// such a service is enabled.
+fn disabled_volumes(project: &Project, whole: &Node) -> BTreeMap<String, String> {
+    let references = project.disabled.values().flat_map(|service| service.references("volumes"));
+    let names = references.filter_map(|(key, _)| {
+        let declared = whole.get("volumes")?.get(key)?.clone();
+        let volume = resource("volumes", key, declared, &project.name).ok()?;
+        Some((key.to_owned(), volume.get("name")?.as_str()?.to_owned()))
+    });
+    names.collect()
 }
 
 /// Fills in the name of a network, volume, secret or config.

@@ -1,4 +1,4 @@
-//! Files that are either the old or the new ones after a crash, never halves.
+//! Files that may be missing, and files that are the old or the new ones after a crash, never halves.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -15,6 +15,12 @@ pub struct FileError {
     /// Why it failed.
     #[source]
     pub source: io::Error,
+}
+
+impl From<FileError> for io::Error {
+    fn from(error: FileError) -> Self {
+        Self::new(error.source.kind(), crate::chain(&error).to_string())
+    }
 }
 
 impl FileError {
@@ -46,12 +52,37 @@ pub fn sync_directory(path: &Path) -> Result<(), FileError> {
     File::open(path).and_then(|dir| dir.sync_all()).map_err(FileError::at("sync directory", path))
 }
 
+/// Reads a file, if it exists.
+pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    optional(fs::read(path)).map_err(FileError::at("cannot read", path))
+}
+
+/// Reads a file as [`text::read`](crate::text::read) does, if it exists.
+pub fn read_text(path: &Path) -> Result<Option<String>, FileError> {
+    optional(crate::text::read(path)).map_err(FileError::at("cannot read", path))
+}
+
+/// Removes a file, if it exists.
+pub fn remove(path: &Path) -> Result<(), FileError> {
+    ignore_missing(fs::remove_file(path)).map_err(FileError::at("cannot remove", path))
+}
+
+/// Removes a directory with its content, if it exists.
+pub fn remove_tree(path: &Path) -> Result<(), FileError> {
+    ignore_missing(fs::remove_dir_all(path)).map_err(FileError::at("cannot remove", path))
+}
+
+/// Returns `None` for a file that does not exist. Any other failure stays one.
+pub fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Accepts a removal that failed because there was nothing to remove.
 pub fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    optional(removed).map(drop)
 }
 
 fn parent(path: &Path) -> &Path {

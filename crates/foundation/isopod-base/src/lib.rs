@@ -3,7 +3,7 @@
 //! version, and files that survive a crash.
 //!
 //! This crate knows nothing of containers, images or protocols, and does no IO but
-//! [`files`], [`text::read`], a look at [`user_places`] and the random bytes of [`id`].
+//! [`files`], [`stored`], [`text::read`], a look at [`user_places`] and the random bytes of [`id`].
 //!
 //! ```
 //! let digest = isopod_base::Digest::sha256(b"hello");
@@ -23,6 +23,7 @@ pub mod percent;
 mod quote;
 pub mod signals;
 pub mod ssh;
+pub mod stored;
 pub mod text;
 pub mod times;
 pub mod ulimit;

@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::Problem;
+use isopod_app_checkout::{ANCESTORS_QUERY, parse_ancestors};
 use isopod_app_source::{
     AcceptedPush, Account, Deployment, Repository, Source, Sources, Version, check_name, git,
 };
+use isopod_client::api::apps::LossClass;
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
@@ -130,7 +132,9 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let deployment = add_commit(&session, &source, commit, words, preview, &settings).await?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
 
-    let outcome = deploy(&session, &source, &deployment).await.map_err(|error| {
+    let ancestors = git(Path::new("."), &[&ANCESTORS_QUERY[..], &[commit, "--"]].concat())?;
+    let outcome = deploy(&session, &source, &deployment, &parse_ancestors(&ancestors)).await;
+    let outcome = outcome.map_err(|error| {
         match error.downcast_ref::<Problem>().filter(|problem| !problem.losses.is_empty()) {
             Some(problem) => {
                 anyhow::anyhow!("{}", problem.message.replace(" --accept ", " -o accept="))
@@ -238,7 +242,10 @@ fn push_options() -> Result<PushOptions> {
     let mut options = PushOptions::default();
     for option in (0..).map_while(|index| std::env::var(format!("GIT_PUSH_OPTION_{index}")).ok()) {
         match option.split_once('=') {
-            None if option == "force" => options.is_forced = true,
+            None if option == "force" => {
+                options.is_forced = true;
+                options.accepted.push(LossClass::Older.to_string());
+            }
             Some(("accept", id)) => options.accepted.push(id.to_owned()),
             _ => bail!("unknown push option {option:?}: expected force or accept=LOSS"),
         }

@@ -139,7 +139,7 @@ async fn deploy_and_share(
     deployment: &Deployment,
 ) -> Result<i32> {
     let name = source.name.clone();
-    let outcome = deploy(session, &source, deployment).await;
+    let outcome = deploy(session, &source, deployment, &[]).await;
     drop(source);
     share(session, &name).await;
     outcome
@@ -170,7 +170,12 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
 
 /// Releases a version. After a failure the tree has the former version again, since writable bind
 /// mounts show it to the containers that still run.
-async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
+async fn deploy(
+    session: &Rc<Session>,
+    source: &Source,
+    deployment: &Deployment,
+    ancestors: &[String],
+) -> Result<i32> {
     let read_record = async || application::find_record(session, &source.name).await;
     let before = read_record().await?.and_then(|record| record.current);
     let mut interrupts = Interrupts::new()?;
@@ -183,7 +188,7 @@ async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment)
         interrupts.next().await
     };
     let outcome = tokio::select! {
-        outcome = Box::pin(release(session, source, deployment, &tree)) => outcome,
+        outcome = Box::pin(release(session, source, deployment, ancestors, &tree)) => outcome,
         code = second_signal => return Ok(code),
     };
 
@@ -259,12 +264,13 @@ async fn release(
     session: &Rc<Session>,
     source: &Source,
     deployment: &Deployment,
+    ancestors: &[String],
     tree: &Path,
 ) -> Result<i32> {
     let Entered { flags, checked_variables } = enter(session, source, deployment, tree).await?;
     let flags = up::as_deployment(&flags)?;
     let commit = deployment.commit.as_ref();
-    let sent = up::Sent { tree, commit, checked_variables: checked_variables.as_ref() };
+    let sent = up::Sent { tree, commit, ancestors, checked_variables: checked_variables.as_ref() };
     up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await
 }
 

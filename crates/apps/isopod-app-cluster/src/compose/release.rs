@@ -219,7 +219,7 @@ async fn begin(
     service::check_base(&application, request.base())?;
     if let Request::Up(Change { review: Some(review), .. }) = request {
         review.confirm(&application)?;
-        application.was_sent |= review.is_guarded();
+        application.was_sent = true;
     }
 
     let mut site = ClusterSite::new(client, &mut history, options);

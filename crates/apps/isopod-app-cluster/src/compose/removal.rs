@@ -100,8 +100,6 @@ pub(crate) struct Removal<'a> {
     pub(crate) skips_trash: bool,
     /// The losses to which the user consents.
     pub(crate) accepted: BTreeSet<String>,
-    /// Whether the command comes from another machine.
-    pub(crate) is_sent: bool,
 }
 
 /// The fate of a project's claims.
@@ -132,7 +130,6 @@ pub(crate) async fn down(address: &Address, flags: &Parsed) -> Result<()> {
         volumes,
         skips_trash: flags.on("now"),
         accepted: flags.list("accept").iter().cloned().collect(),
-        is_sent: address.ssh_host()?.is_some(),
     };
     remove(&connection.client, &project, &address.query(&project.name), removal).await
 }
@@ -142,7 +139,7 @@ pub(crate) async fn remove(
     client: &Client,
     project: &Project,
     whole: &Query,
-    Removal { named, is_dry_run, volumes, skips_trash, mut accepted, is_sent }: Removal<'_>,
+    Removal { named, is_dry_run, volumes, skips_trash, mut accepted }: Removal<'_>,
 ) -> Result<()> {
     let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
@@ -166,14 +163,11 @@ pub(crate) async fn remove(
         return Ok(());
     }
 
-    // `down` must work with a damaged record, which may be that of a server's application.
+    // `down` must work with a damaged record. That of an earlier isopod lacks the mark of a server's.
     let record =
         async { with_remains(client, &project.name, &History::read(client, whole).await?).await };
-    let mut application = match record.await {
-        Ok((record, _)) => Application { name: project.name.clone(), ..record },
-        Err(_) => Application { was_sent: true, ..Application::new(&project.name) },
-    };
-    application.was_sent |= is_sent;
+    let record = record.await.map(|(record, _)| record).unwrap_or_else(|_| Application::new(""));
+    let application = Application { name: project.name.clone(), was_sent: true, ..record };
     let is_whole = named.is_empty() && doomed.iter().any(|(kind, _)| CONTROLLERS.contains(kind));
     let losses = |doomed_claims: &[Value]| {
         let deleted = doomed_claims.iter().map(|claim| claim.name().to_owned()).collect();

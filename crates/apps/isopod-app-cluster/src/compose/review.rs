@@ -46,19 +46,18 @@ impl Review {
 
         let mut present = Present::default();
         let mut proposal = Proposal {
-            is_sent: request.has_sent_files()?,
+            // A cluster is nobody's laptop.
+            is_sent: true,
             services: project.services.keys().chain(project.disabled.keys()).cloned().collect(),
             commit,
             ancestors: lineage.ancestors,
             ..Proposal::default()
         };
-        if proposal.is_sent || application.is_guarded() {
-            let old = running_source(client, &history).await?;
-            let is_open = open_ports(&history.application, old.as_ref());
-            exposure::make_private(project, source, is_open).iter().for_each(warn);
-            proposal.exposed_ports = exposure::exposed_ports(project);
-            (present.inputs, proposal.inputs) = compare_inputs(old.as_ref(), source)?;
-        }
+        let old = running_source(client, &history).await?;
+        let is_open = open_ports(&history.application, old.as_ref());
+        exposure::make_private(project, source, is_open).iter().for_each(warn);
+        proposal.exposed_ports = exposure::exposed_ports(project);
+        (present.inputs, proposal.inputs) = compare_inputs(old.as_ref(), source)?;
 
         let accepted = request.accepted.clone();
         let mut review = Self { application, idle_sources, present, proposal, accepted };
@@ -66,9 +65,9 @@ impl Review {
         Ok(review)
     }
 
-    /// Reports whether the application is a server's, or becomes one.
-    pub(super) fn is_guarded(&self) -> bool {
-        self.proposal.is_sent || self.application.is_guarded()
+    /// Gets the consent to losses that the record does not show.
+    pub(super) fn add_losses(&mut self, losses: BTreeSet<Loss>) -> Result<()> {
+        settle(&self.application.name, losses, &mut self.accepted)
     }
 
     pub(super) fn commit(&self) -> Option<Commit> {
@@ -118,8 +117,7 @@ impl Review {
     }
 
     fn settle(&mut self) -> Result<()> {
-        let losses = review::release(&self.application, &self.present, &self.proposal);
-        settle(&self.application.name, losses, &mut self.accepted)
+        self.add_losses(review::release(&self.application, &self.present, &self.proposal))
     }
 }
 
@@ -155,7 +153,7 @@ pub(super) fn settle(
     Ok(())
 }
 
-async fn running_source(client: &Client, history: &History) -> Result<Option<Source>> {
+pub(super) async fn running_source(client: &Client, history: &History) -> Result<Option<Source>> {
     match prevailing_source_id(&history.application) {
         Some(id) => history.source(client, id).await,
         None => Ok(None),

@@ -65,8 +65,17 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     let mut draft = Box::pin(build_and_convert(request, &connection, loaded)).await?;
 
     // These checks come before the first change to the project's data and claims.
-    let Draft { project, source, query, target, application, deployed, directories, .. } =
-        &mut draft;
+    let Draft {
+        project,
+        source,
+        query,
+        target,
+        application,
+        deployed,
+        directories,
+        engine,
+        has_new_logins,
+    } = &mut draft;
     lock::ensure_not_moving(client, &project.name, &target.namespace).await?;
     let size = request.new_volumes.chosen_size();
     let migration =
@@ -75,7 +84,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
     deployed.check_no_data_is_left_behind(application)?;
     // A migration gives the services other claims on purpose, and brings their data along.
-    if review.is_guarded() && migration.is_none() {
+    if migration.is_none() {
         let mounts = data::compare(project, deployed, application);
         review
             .add_mounts(client, query, deployed, mounts, unsent_paths(request, project, source))
@@ -85,11 +94,17 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     }
     placement::check_singletons(client, application).await?;
     let takes_over = leftovers::check(request, &connection, project, application, deployed).await?;
+    let logins = Logins::needed(engine, &connection, &project.name, application).await;
+    review.add_losses(logins.disclosures(client, &project.name, &query.namespace).await?)?;
+    let disclosed = logins.consents();
+    if !disclosed.is_empty() {
+        *has_new_logins |= remember_logins(engine, &connection, project, &disclosed).await?;
+    }
 
     if let Some(migration) = migration {
         Box::pin(migration.submit(client)).await?;
     }
-    Box::pin(prepare_namespace(request, &connection, &mut draft)).await?;
+    Box::pin(prepare_namespace(request, &connection, &mut draft, &logins)).await?;
 
     let Draft { project, source, query, target, application, .. } = draft;
     if takes_over {
@@ -133,8 +148,7 @@ async fn build_and_convert(
 
     certificates::read_stored(client, &project, &query, &mut target).await?;
     let engine = Engine::of(&request.address)?.for_application(&project.name);
-    let is_node = connection.node.is_some() && engine.is_there();
-    let has_new_logins = is_node && !logins::remember(&engine.client, &project).await?.is_empty();
+    let has_new_logins = remember_logins(&engine, connection, &project, &request.accepted).await?;
     images::prepare(request, &engine, &project, connection, &mut target).await?;
     let application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
@@ -150,6 +164,20 @@ async fn build_and_convert(
         engine,
         has_new_logins,
     })
+}
+
+/// Stores the user's `accepted` logins with the application, if the engine is a node's. Returns
+/// whether any was new.
+async fn remember_logins(
+    engine: &Engine,
+    connection: &Connection,
+    project: &Project,
+    accepted: &BTreeSet<String>,
+) -> Result<bool> {
+    if connection.node.is_none() || !engine.is_there() {
+        return Ok(false);
+    }
+    Ok(!logins::remember(&engine.client, project, accepted).await?.stored.is_empty())
 }
 
 /// Returns the empty data paths of an upload whose files are in its commit. From another checkout, such
@@ -174,15 +202,15 @@ async fn prepare_namespace(
     request: &UpRequest,
     connection: &Connection,
     draft: &mut Draft,
+    logins: &Logins,
 ) -> Result<()> {
     let client = &connection.client;
     let node = connection.node.as_deref();
     placement::keep_together(client, &mut draft.application, &draft.query, node).await?;
 
-    let Draft { project, source, query, target, application, deployed, engine, .. } = &*draft;
+    let Draft { project, source, query, target, application, deployed, .. } = &*draft;
     let namespace = namespace_object(&query.namespace, &project.name);
     rollout::prepare(client, &namespace, application, query).await?;
-    let logins = Logins::needed(engine, connection, &project.name, application).await;
     logins.store(client, &project.name, &query.namespace).await?;
 
     data::record_node(client, query, &project.name, target).await?;
@@ -241,7 +269,7 @@ async fn submit(
     let addresses = rollout::addresses(client, &change.application, query).await?;
     let cluster = match request.provenance {
         // The address would be the server's loopback, which means nothing to the sender.
-        Provenance::Sent(_) | Provenance::Uploaded(_) => "the cluster".to_owned(),
+        Provenance::Sent(..) | Provenance::Uploaded(_) => "the cluster".to_owned(),
         Provenance::Checkout => connection.address(),
     };
     write!(stdout(), "\nRunning in the namespace {} of {cluster}\n{addresses}", query.namespace)?;

@@ -8,15 +8,18 @@ mod survey;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use isopod_app::ServiceSummary;
+use isopod_client::api::optional;
 use isopod_client::{Client, ClientError};
 use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
 use isopod_compose_executor::{
     self as executor, Executor, Labeled, Model, containers, output_of, plan_up,
 };
+use isopod_docker_types::{FilesystemChange, change_kind};
+use isopod_transaction::review;
 
 pub(crate) use self::pause::end_abandoned_pause;
 pub(crate) use self::survey::{Survey, describes};
@@ -77,6 +80,46 @@ impl<'a> Engine<'a> {
         let mut text = String::from_iter(removals.map(|(step, _)| format!("  -  {step}\n")));
         text += &plan(&executor, &project, goal).await?.to_string();
         Ok(text)
+    }
+
+    /// Returns the data outside any volume of each container that a goal replaces or removes.
+    pub(crate) async fn unmounted_data(
+        &self,
+        goal: &Goal,
+    ) -> Result<BTreeMap<String, BTreeSet<PathBuf>>> {
+        let mut holders = Vec::new();
+        for container in self.members().await? {
+            let path = format!("/containers/{}/changes", container.id);
+            let changes: Option<Vec<FilesystemChange>> =
+                optional(self.client.get(&path).await)?.flatten();
+            let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
+            let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
+            // The mount point of a single file is in the container's layer too.
+            added.retain(|path| {
+                container.mounts.iter().all(|it| !path.starts_with(&it.destination))
+            });
+
+            let data = review::data_among(&added);
+            if !data.is_empty() {
+                holders.push((container, data));
+            }
+        }
+        if holders.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+
+        let project = self.project(goal);
+        let quiet = self.quiet_progress(goal);
+        let plan = plan(&self.executor(&project, goal, &quiet), &project, goal).await?;
+        holders.retain(|(container, _)| {
+            let ends_it = |(step, _): &(Step, _)| match step {
+                Step::Recreate { id, .. } => *id == container.id,
+                Step::Remove { name, .. } => name == container.name(),
+                _ => false,
+            };
+            goal.removed.contains(container.service()) || plan.steps.iter().any(ends_it)
+        });
+        Ok(holders.into_iter().map(|(it, data)| (it.name().to_owned(), data)).collect())
     }
 
     /// Reports whether a failure comes from the loss of the engine. Such a failure is not the

@@ -11,7 +11,7 @@ use isopod_app_service::{
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::has_data;
-use isopod_compose_executor::exposure;
+use isopod_compose_executor::{exposure, load_source};
 use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
 
 use super::Worker;
@@ -59,11 +59,19 @@ impl Worker<'_> {
         };
         sources.extend(running.iter().filter(is_passed_on).map(|old| old.source.clone()));
 
+        // The inventory has only the volumes of enabled services.
+        if let Some(source) = submission.source.as_ref().filter(|_| is_guarded) {
+            let names = load_source(source)?.disabled_volumes.into_values();
+            sources.extend(names.map(|name| format!("the volume {name}")));
+        }
+
         let (old_inputs, inputs) =
             if is_guarded { self.inputs(&application, submission)? } else { Default::default() };
         let foreign =
             self.foreign_writers(&new_sources(&submission.inventory, &running, &planned)).await?;
-        let mut present = Present { inputs: old_inputs, foreign, mounts: running };
+        let unmounted =
+            if is_guarded { self.engine.unmounted_data(goal).await? } else { BTreeMap::new() };
+        let mut present = Present { inputs: old_inputs, foreign, mounts: running, unmounted };
         for idle in idle_mounts(&application, &sources) {
             present.mounts.push(Mount { has_data: self.has_data(&idle.source).await?, ..idle });
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Application, Author, Options, Place, Release, VariableChanges};
+use isopod_app::{Application, Author, Inventory, Options, Place, Release, VariableChanges};
 use isopod_app_service::{Guidance, Requester, consent};
 use isopod_base::files::FileError;
 use isopod_client::api::optional;
@@ -130,6 +130,12 @@ impl Worker<'_> {
         }
         for item in anonymous {
             self.put_back(item, &mut replaced).await?;
+        }
+
+        if has_all_data(&entry, &application.inventory)
+            && !self.store.in_directory(entry.record_directory()).is_incomplete()
+        {
+            self.store.mark_complete()?;
         }
 
         if was_deployed || has_replaced_variable || !replaced.items.is_empty() {
@@ -347,6 +353,15 @@ impl Worker<'_> {
     fn announce(&self, entry: &OpenEntry) {
         self.peer.note(format_args!("For a week, `isopod trash restore {}` undoes this", entry.id));
     }
+}
+
+/// Reports whether an entry has each volume and path that a failed restore or upgrade can have changed.
+fn has_all_data(entry: &OpenEntry, inventory: &Inventory) -> bool {
+    let kept = BTreeSet::from_iter(entry.items.iter().map(|item| item.origin.name()));
+    let mut volumes = inventory.volumes.iter().filter(|it| !it.is_external && !is_copy(&it.name));
+    let mut paths = inventory.data_paths().into_values().filter(|path| has_data(path));
+    volumes.all(|volume| kept.contains(&volume.name))
+        && paths.all(|path| kept.iter().any(|it| path.starts_with(it)))
 }
 
 pub(super) fn mount_of(origin: &Origin) -> Option<&AnonymousMount> {

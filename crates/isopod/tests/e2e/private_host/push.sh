@@ -140,3 +140,14 @@ commit small && git push "$HOME/full.git" main
 echo new >public/page && head -c 6M /dev/zero >public/film && commit large
 fails 'No space' git push "$HOME/full.git" main
 is bad isopod exec full-web-1 cat /www/page
+
+# A push must have the commit that a laptop has deployed without pushing it.
+mkdir "$HOME/notes-laptop" && cd "$HOME/notes-laptop" || exit
+git init -q -b main
+echo '{name: notes, services: {web: {image: demo, stop_signal: SIGKILL, command: sleep 9999}}}' >compose.yaml
+commit first && isopod deploy init notes && git push server:notes main
+git checkout -qb hotfix && git commit -q --allow-empty -m hotfix
+isopod up --host ssh://server
+git checkout -q main && git commit -q --allow-empty -m feature
+fails '-o accept=older:' git push server:notes main
+git merge -q --no-edit hotfix && git push server:notes main

@@ -68,6 +68,12 @@ fails '--accept share:' remote compose scale store=2
 fails '--accept stop:shop' remote down
 fails '--accept delete:shop_rows' remote down --volumes --accept stop --accept delete
 fails '--accept stop:shop' remote up
+MODE=debug fails '--accept input:MODE' remote compose up -d
+fails '--accept stop:shop' remote compose create
+fails 'outside a release' remote watch
+sed -i 's/^  store:/  tool: {image: postgres, depends_on: [third]}\n  third:/' compose.yaml
+fails 'has no service third' remote compose run --rm -T tool true
+git checkout -q compose.yaml
 is "$running" remote ps -q --filter name=shop-store
 
 # A developer's mount of the code would be empty on the server.
@@ -147,3 +153,22 @@ remote exec own-db-1 touch /rows/row
 fails '--accept abandon:' up --renew-anon-volumes
 fails '--accept abandon:' remote compose rm --stop --force
 fails '--accept delete:' remote compose rm --stop --force --volumes
+
+# A service that its profile disables keeps its volume, under any name.
+mkdir ../notes && cd ../notes || exit
+cat >compose.yaml <<'YAML'
+services:
+  web: {image: postgres, stop_signal: SIGKILL, command: sleep 9999, environment: [STEP=1]}
+  db: {image: postgres, stop_signal: SIGKILL, command: sleep 9999, profiles: [db], volumes: ["rows:/rows"]}
+volumes: {rows: {name: ledger}}
+YAML
+up --profile db
+remote exec notes-db-1 touch /rows/row
+up
+
+# Data in no volume is named before its container is replaced, and a cache is not.
+remote exec notes-web-1 sh -c 'mkdir -p /app /var/cache && touch /app/notes.sqlite3 /var/cache/pages.db'
+up
+sed -i s/STEP=1/STEP=2/ compose.yaml
+fails 'notes-web-1 has /app/notes.sqlite3 in no volume' up
+up --accept abandon:notes-web-1

@@ -98,3 +98,15 @@ is false isopod network inspect -f '{{.Internal}}' old-online_default
 delete --now
 is 0 entries
 fails 'no entry' isopod trash restore 00000000
+
+# Nothing runs on half-replaced data, until the trash has brought all of it back.
+mkdir "$HOME/notes" && cd "$HOME/notes" || exit
+echo '{services: {db: {image: demo, stop_signal: SIGKILL, command: sleep 9999, volumes: ["rows:/rows"]}}, volumes: {rows: {}}}' >compose.yaml
+remote up --wait
+isopod exec notes-db-1 touch /rows/whole
+delete
+remote up --wait
+echo '{"version": 1, "content": "1a2b3c4d"}' >/var/lib/isopod/apps/notes/incomplete.json
+fails 'is incomplete' remote compose run --rm -T db true
+undo
+is whole remote compose run --rm -T db ls /rows

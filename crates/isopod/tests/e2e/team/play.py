@@ -208,6 +208,8 @@ class Team:
         # Only the first `up` names the cluster, and all other commands must follow.
         names_cluster = self.is_on_cluster and version == 1
         flags = self.project.flags + (" --cluster" if names_cluster else "")
+        if self.project.has_private_image and version == 1:
+            flags += f" --accept expose:{self.project.image.rpartition(':')[0]}"
         scripts = {
             "Archive": f"tar --exclude=.git -c . | {self._ssh} {self._login} isopod up -p {self.name} {flags} -",
             "Push": f"GIT_SSH_COMMAND='{self._ssh}' git push {self._login}:{self.name} main",

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use isopod_app_service::{check_mounts, is_data_path};
-use isopod_compose::{Node, Project};
+use isopod_compose::Project;
 use isopod_compose_executor::{data, exposure};
 use isopod_kube_client::{Client, Object, Query};
 use isopod_kube_compose::{
@@ -123,19 +123,10 @@ pub(crate) fn claim_source(name: &str) -> String {
 /// Returns the claims and paths that the files give to disabled services. After `down`, no controller
 /// shows them.
 fn disabled_sources(project: &Project, claims: &[Value]) -> BTreeSet<String> {
-    let mut sources = BTreeSet::new();
-    let mut volumes = BTreeSet::new();
-    for mount in project.disabled.values().flat_map(|service| service.items("volumes")) {
-        let Some(source) = mount.get("source").and_then(Node::as_str) else { continue };
-        if mount.get("type").and_then(Node::as_str) == Some("bind") {
-            sources.insert(source.to_owned());
-        } else {
-            // The project drops the declaration of a volume that no enabled service uses.
-            let name = project.volumes.get(source).and_then(|it| it.get("name")?.as_str());
-            let default = format!("{}_{source}", project.name);
-            volumes.insert(name.map_or(default, str::to_owned));
-        }
-    }
+    let binds = data::binds(project).into_iter();
+    let binds = binds.filter(|bind| project.disabled.contains_key(&bind.service));
+    let mut sources = BTreeSet::from_iter(binds.map(|bind| bind.source.display().to_string()));
+    let volumes = BTreeSet::from_iter(project.disabled_volumes.values().map(String::as_str));
 
     let is_mounted = |claim: &&Value| {
         let anonymous = claim.annotation(ANONYMOUS_VOLUME).and_then(|it| it.split_once(':'));
@@ -188,11 +179,11 @@ mod tests {
         let text = "{volumes: [{type: volume, source: rows}, {type: bind, source: /srv/files}]}";
         let node = parse_yaml(text, "test").unwrap().remove(0);
         let mut project = Project::empty(&LoadOptions::default());
-        project.name = "shop".into();
+        project.disabled_volumes.insert("rows".into(), "ledger".into());
         project.disabled.insert("db".into(), Service { name: "db".into(), node });
 
         let claims = [
-            ("rows", json!({VOLUME_NAME: "shop_rows"})),
+            ("rows", json!({VOLUME_NAME: "ledger"})),
             ("old", json!({VOLUME_NAME: "shop_old"})),
             ("db-1", json!({ANONYMOUS_VOLUME: "db:/d"})),
             ("tool-1", json!({ANONYMOUS_VOLUME: "tool:/d"})),

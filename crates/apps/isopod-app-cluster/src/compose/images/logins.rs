@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context, Result};
+use isopod_app::Loss;
 use isopod_app_service::logins;
 use isopod_client::image_path;
 use isopod_command::output::stdout;
@@ -34,6 +35,9 @@ const ATTEMPTS_MAX: u32 = 5;
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Logins {
     auths: BTreeMap<String, AuthConfig>,
+    /// The repositories whose logins are the user's, and not stored with the application.
+    #[serde(skip)]
+    own: BTreeSet<String>,
 }
 
 impl Logins {
@@ -44,19 +48,77 @@ impl Logins {
         project: &str,
         application: &Application,
     ) -> Self {
-        let mut auths = BTreeMap::new();
+        let mut all = Self::default();
         for image in pulled_images(application) {
             let Some(repository) = logins::repository_of(&image) else { continue };
-            if auths.contains_key(&repository) {
+            if all.auths.contains_key(&repository) {
                 continue;
             }
 
-            match find_login(engine, connection, project, &image, &repository).await {
-                Ok(login) => auths.extend(login.map(|login| (repository, login))),
-                Err(error) => warn(format!("the nodes get no login for {image}: {error:#}")),
+            if let Err(error) = all.add(engine, connection, project, &image, repository).await {
+                warn(format!("the nodes get no login for {image}: {error:#}"));
             }
         }
-        Self { auths }
+        all
+    }
+
+    /// Adds the login that the nodes need for an image, if any.
+    async fn add(
+        &mut self,
+        engine: &Engine,
+        connection: &Connection,
+        project: &str,
+        image: &str,
+        repository: String,
+    ) -> Result<()> {
+        // The engine of a machine that is no node has nothing of this application.
+        if connection.node.is_some()
+            && let Some(stored) = engine.stored_logins(project).await?.get(&repository)
+        {
+            // The parser's message may quote the password.
+            let login = serde_json::from_str(&stored.value).ok();
+            self.auths.insert(repository, login.context("the stored one is damaged")?);
+        } else if let Some(login) = logins::own(&repository).await
+            && is_private(engine, connection, image).await?
+        {
+            self.own.insert(repository.clone());
+            self.auths.insert(repository, login);
+        }
+        Ok(())
+    }
+
+    /// Returns the losses of [`Self::store`]: the user's logins, unless they only renew that user's.
+    pub(crate) async fn disclosures(
+        &self,
+        client: &Client,
+        project: &str,
+        namespace: &str,
+    ) -> Result<BTreeSet<Loss>> {
+        if self.own.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let stored = match objects::find(client, &key_of(project, namespace)).await {
+            Err(error) if error.code() == 403 => Self::default(),
+            found => found?.as_ref().map(Self::decode).transpose()?.unwrap_or_default(),
+        };
+
+        let is_new = |repository: &&String| {
+            let former = stored.auths.get(*repository);
+            former.is_none_or(|it| it.username != self.auths[*repository].username)
+        };
+        Ok(self.own.iter().filter(is_new).map(|it| logins::disclosure(it)).collect())
+    }
+
+    /// Returns the consents that storing the user's logins implies.
+    pub(crate) fn consents(&self) -> BTreeSet<String> {
+        self.own.iter().map(|repository| logins::disclosure(repository).id).collect()
+    }
+
+    fn decode(secret: &Secret) -> Result<Self> {
+        let Some(text) = secret.data.get(FIELD) else { return Ok(Self::default()) };
+        let name = &secret.metadata.name;
+        serde_json::from_slice(&text.0)
+            .with_context(|| format!("the Secret {name} is damaged; delete it"))
     }
 
     pub(crate) fn repositories(&self) -> impl Iterator<Item = &String> {
@@ -73,7 +135,7 @@ impl Logins {
         if self.auths.is_empty() {
             return Ok(());
         }
-        let key = Key::new(namespace, &format!("{}--logins", object_name(project)));
+        let key = key_of(project, namespace);
 
         let mut attempts = 0;
         loop {
@@ -97,12 +159,7 @@ impl Logins {
             r#type: "kubernetes.io/dockerconfigjson".into(),
             ..Secret::default()
         });
-        let stored = secret.data.get(FIELD).map(|text| serde_json::from_slice::<Self>(&text.0));
-        let stored = stored
-            .transpose()
-            .with_context(|| format!("the Secret {key} is damaged; delete it"))?;
-
-        let mut all = stored.unwrap_or_default();
+        let mut all = Self::decode(&secret)?;
         if self.auths.iter().any(|(name, login)| all.auths.get(name) != Some(login)) {
             all.auths.extend(self.auths.clone());
             secret.data.insert(FIELD, Bytes(serde_json::to_vec(&all)?));
@@ -115,24 +172,8 @@ impl Logins {
     }
 }
 
-/// Returns the login that the nodes need for an image, if any.
-async fn find_login(
-    engine: &Engine,
-    connection: &Connection,
-    project: &str,
-    image: &str,
-    repository: &str,
-) -> Result<Option<AuthConfig>> {
-    // The engine of a machine that is no node has nothing of this application.
-    if connection.node.is_some()
-        && let Some(stored) = engine.stored_logins(project).await?.get(repository)
-    {
-        // The parser's message may quote the password.
-        let login = serde_json::from_str(&stored.value).ok();
-        return login.context("the stored one is damaged").map(Some);
-    }
-    let Some(login) = logins::own(repository).await else { return Ok(None) };
-    Ok(is_private(engine, connection, image).await?.then_some(login))
+fn key_of(project: &str, namespace: &str) -> Key {
+    Key::new(namespace, &format!("{}--logins", object_name(project)))
 }
 
 /// Adds a Secret to the `imagePullSecrets` of its namespace's default ServiceAccount.

@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, stream};
+use isopod_app::Loss;
 use isopod_app_service as service;
 use isopod_client::api::apps::{Application, Place};
 use isopod_compose::jobs::JobHistory;
+use isopod_compose_executor::{exposure, load_source};
 use isopod_kube_addons::orders::Orders;
 use isopod_kube_client::Client;
 use isopod_kube_workload::object_name;
+use isopod_transaction::review;
 use tokio::time::{Instant, timeout_at};
 
 use super::site::ClusterSite;
+use crate::compose::review::running_source;
 use crate::compose::rollout::Options;
 use crate::compose::{History, history};
 use crate::manifests::label;
@@ -31,6 +35,8 @@ pub struct Overview {
     pub jobs: Vec<JobHistory>,
     /// The verdicts on the services that run for good, apart from stopped and starting ones.
     pub verdicts: Vec<WorkloadVerdict>,
+    /// The ports that should be private, and that no review has asked about yet.
+    pub open_ports: Vec<Loss>,
     /// The reasons why applications could not be judged.
     pub gaps: Vec<String>,
     /// The reason why the last order of a certificate has failed, by host.
@@ -74,14 +80,39 @@ impl Overview {
                 Err(error) => gaps.push(format!("{error:#}")),
             }
         }
-        Ok(Self { records, jobs, verdicts, gaps, failed_orders })
+
+        let mut open_ports = Vec::new();
+        // The first reviewed deployment sets `was_sent`, and asks for a decision on each such port.
+        for record in records.iter().flatten().filter(|it| !it.was_sent) {
+            match Box::pin(find_open_ports(&client, record)).await {
+                Ok(own) => open_ports.extend(own),
+                Err(error) => gaps.push(format!("{}: {error:#}", record.name)),
+            }
+        }
+        Ok(Self { records, jobs, verdicts, open_ports, gaps, failed_orders })
     }
+}
+
+async fn history_of(client: &Client, record: &Application, namespace: &str) -> Result<History> {
+    let address = Address { namespace: Some(namespace.to_owned()), ..Address::default() };
+    History::read(client, &address.query(&record.name)).await
+}
+
+async fn find_open_ports(client: &Client, record: &Application) -> Result<Vec<Loss>> {
+    let Place::Cluster { namespace } = &record.place else { return Ok(Vec::new()) };
+    let history = history_of(client, record, namespace).await?;
+    let Some(source) = running_source(client, &history).await? else { return Ok(Vec::new()) };
+
+    let ports = exposure::exposed_ports(&load_source(&source)?);
+    let loss = |(port, service): (&String, &String)| {
+        review::open_port(port, &format!("{}/{service}", record.name))
+    };
+    Ok(ports.iter().map(loss).collect())
 }
 
 async fn judge(client: &Client, record: &Application) -> Result<Vec<WorkloadVerdict>> {
     let Place::Cluster { namespace } = &record.place else { return Ok(Vec::new()) };
-    let address = Address { namespace: Some(namespace.clone()), ..Address::default() };
-    let mut history = History::read(client, &address.query(&record.name)).await?;
+    let mut history = history_of(client, record, namespace).await?;
     let application = history.application.clone();
     let Some(current) = application.current else { return Ok(Vec::new()) };
 
