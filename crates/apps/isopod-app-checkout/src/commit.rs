@@ -20,13 +20,14 @@ pub enum Provenance {
     Checkout,
     /// They were pushed, fetched or unpacked. Git must not look at them: the configuration in an
     /// archive's `.git` could make it run any command.
-    Sent(Option<Commit>),
+    Sent(Option<Commit>, Lineage),
     /// A client has uploaded them, and has asked Git itself.
     Uploaded(Box<Upload>),
 }
 
-/// The ancestors that a release names. A commit that runs and is further back counts as missing.
-const ANCESTORS_MAX: usize = 5000;
+/// The arguments of `git` whose output [`parse_ancestors`] reads. A commit that runs and is further
+/// back counts as missing.
+pub const ANCESTORS_QUERY: [&str; 2] = ["rev-list", "--max-count=5000"];
 const SHORT_ID_DIGITS: usize = 10;
 
 /// The place of a checkout's files in the history of their repository. That of a shallow clone has no commits.
@@ -48,12 +49,18 @@ pub fn parse_commit(text: &str) -> Commit {
     Commit { id: next(), author: next(), subject: next(), ..Commit::default() }
 }
 
+/// Reads the answer to [`ANCESTORS_QUERY`].
+#[must_use]
+pub fn parse_ancestors(text: &str) -> Vec<String> {
+    text.lines().map(|id| id.chars().take(SHORT_ID_DIGITS).collect()).collect()
+}
+
 impl Provenance {
     /// Returns the commit that has the files of a project's directory.
     fn commit(&self, directory: &Path) -> Result<Option<Commit>> {
         match self {
             Self::Checkout => checkout_commit(directory),
-            Self::Sent(commit) => Ok(commit.clone()),
+            Self::Sent(commit, _) => Ok(commit.clone()),
             Self::Uploaded(upload) => Ok(upload.commit.clone()),
         }
     }
@@ -63,7 +70,7 @@ impl Provenance {
     pub fn upload(&self) -> Option<&Upload> {
         match self {
             Self::Uploaded(upload) => Some(upload),
-            Self::Checkout | Self::Sent(_) => None,
+            Self::Checkout | Self::Sent(..) => None,
         }
     }
 
@@ -77,7 +84,7 @@ impl Provenance {
     fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Result<Lineage> {
         match self {
             Self::Checkout => {}
-            Self::Sent(_) => return Ok(Lineage::default()),
+            Self::Sent(_, lineage) => return Ok(lineage.clone()),
             Self::Uploaded(upload) => return Ok(upload.lineage.clone()),
         }
         let mut lineage = history(directory, "HEAD")?;
@@ -108,9 +115,7 @@ fn history(directory: &Path, commit: &str) -> Result<Lineage> {
         return Ok(Lineage::default());
     }
 
-    let count = format!("--max-count={ANCESTORS_MAX}");
-    let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
-    let ancestors = lines(&["rev-list", &count, commit])?.lines().map(short).collect();
+    let ancestors = parse_ancestors(&lines(&[&ANCESTORS_QUERY[..], &[commit]].concat())?);
     let root = lines(&["rev-list", "--first-parent", "--max-parents=0", commit])?;
     Ok(Lineage { root: root.trim().to_owned(), ancestors, untracked: BTreeSet::new() })
 }

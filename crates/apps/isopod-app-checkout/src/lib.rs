@@ -19,7 +19,8 @@ mod received;
 mod tests;
 
 pub use commit::{
-    COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit, trace_fetched,
+    ANCESTORS_QUERY, COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_ancestors,
+    parse_commit, trace_fetched,
 };
 pub use parcel::{Loaded, Parcel};
 pub use promotion::promoted_image;
