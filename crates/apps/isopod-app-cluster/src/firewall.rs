@@ -1,4 +1,4 @@
-//! Finds out whether this machine's ufw keeps visitors from the cluster's sites.
+//! Finds out whether this machine's firewall keeps visitors from the cluster's sites.
 
 use anyhow::Result;
 use isopod_kube_addons::orders::automatic_hosts;
@@ -7,7 +7,7 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::networking::Ingress;
-use isopod_proxy::parent::firewall::closed_ports;
+use isopod_proxy_cli::find_closed_ports;
 use serde_json::Value;
 
 use crate::server::own_node;
@@ -29,16 +29,13 @@ impl BlockedIngress {
 
     /// Examines this machine. It asks the cluster only if a port is closed.
     pub async fn find(config: &Config) -> Result<Option<Self>> {
-        let closed = closed_ports(&[80, 443]);
-        if closed.is_empty() {
-            return Ok(None);
-        }
+        let Some(firewall) = find_closed_ports(&[80, 443]) else { return Ok(None) };
 
         let client = &Client::new(config, MANAGER)?;
         let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
         let Some(node) = own_node(&nodes) else { return Ok(None) };
 
-        // Another controller is reached through a Service, which ufw's input rules do not see.
+        // Another controller is reached through a Service, which input rules do not see.
         let classes = client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
         let is_built_in =
             |class: &Value| class.label("app.kubernetes.io/managed-by") == Some("isopod-addons");
@@ -53,10 +50,9 @@ impl BlockedIngress {
         let mut listeners = gateways.iter().flat_map(|gateway| &gateway.spec.listeners);
         let has_https = ingresses.iter().any(has_tls) || listeners.any(|it| it.protocol == "HTTPS");
         let needed = if has_https { 443 } else { 80 };
-        let ports = Vec::from_iter(closed.iter().map(ToString::to_string)).join(",");
-        Ok(closed.contains(&needed).then(|| Self {
-            message: format!("ufw on {} blocks the Ingress on TCP {ports}", node.name()),
-            advice: format!("on that machine, run: ufw allow {ports}/tcp"),
+        Ok(firewall.closed_ports.contains(&needed).then(|| Self {
+            message: format!("on {}, {}", node.name(), firewall.message()),
+            advice: firewall.advice(),
         }))
     }
 }
@@ -71,6 +67,6 @@ impl std::fmt::Display for BlockedIngress {
 pub(crate) async fn warning(address: &Address) -> Option<String> {
     match BlockedIngress::find_at(address).await {
         Ok(blocked) => blocked.map(|it| it.to_string()),
-        Err(error) => Some(format!("cannot tell whether ufw blocks the Ingress: {error:#}")),
+        Err(error) => Some(format!("cannot tell whether a firewall blocks the Ingress: {error:#}")),
     }
 }

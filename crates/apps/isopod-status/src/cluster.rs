@@ -132,7 +132,7 @@ pub(crate) fn full_report(all: &[Process]) -> Report {
     with_firewall(report(all), all)
 }
 
-/// Adds a fault if this server's ufw blocks the ports of its Ingress.
+/// Adds a fault if this server's firewall blocks the ports of its Ingress.
 fn with_firewall(mut report: Report, all: &[Process]) -> Report {
     if report.state == State::Unknown {
         return report;

@@ -32,7 +32,7 @@ pub(crate) static COMMAND: Action = Action {
     names: &["doctor"],
     summary: "Test the network between every pair of nodes",
     details: "Each node tries the others' TCP ports, and sends small and full-sized packets through \
-              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's ufw blocks the Ingress, or a node lacks DRBD or its ports while a claim is replicated.",
+              the pod network.\nExits with 1 if a port is blocked, an MTU is wrong, this machine's firewall blocks the Ingress, or a node lacks DRBD or its ports while a claim is replicated.",
     examples: &[("doctor", "Test this machine's cluster")],
     flags: &[&[
         text("context", ' ', "Context of the kubeconfig"),

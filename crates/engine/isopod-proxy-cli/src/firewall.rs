@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use isopod_client::api::proxy::{FirewallKind, ProxyFirewall};
-use isopod_proxy::parent::firewall as ufw;
 use isopod_proxy::{Middleware, Port, Route};
 
 use crate::plan::Plan;
+use crate::ufw;
 
 /// The ports that the proxy has open to other machines.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl PublicPorts {
             return None;
         }
 
-        let closed = match tokio::task::spawn_blocking(move || find_closed(&all)).await {
+        let closed = match tokio::task::spawn_blocking(move || find_closed_ports(&all)).await {
             Ok(closed) => closed?,
             Err(error) => {
                 tracing::warn!("cannot examine the host's firewall: {error}");
@@ -54,8 +54,9 @@ impl PublicPorts {
     }
 }
 
-/// ufw is asked first, since it may use iptables-legacy, or have rules that are not loaded yet.
-fn find_closed(ports: &[u16]) -> Option<ProxyFirewall> {
+/// Returns those of some TCP ports that this machine's firewall closes to visitors.
+pub fn find_closed_ports(ports: &[u16]) -> Option<ProxyFirewall> {
+    // ufw is asked first, since it may use iptables-legacy, or have rules that are not loaded yet.
     let closed_ports = ufw::closed_ports(ports);
     if !closed_ports.is_empty() {
         return Some(ProxyFirewall { closed_ports, kind: FirewallKind::Ufw });

@@ -265,11 +265,14 @@ agent() {
     sed -i "s#healthcheck: .*#healthcheck: {test: '${check//&/\\&}', interval: 3s}\\
     x-isopod: {domain: shop.test, port: 80}\\
     deploy: {placement: {constraints: [node.hostname == b]}}#" shop/compose.yaml
+    on a nft 'add table inet host; add chain inet host input { type filter hook input priority 0; }'
+    on a nft 'add rule inet host input tcp dport { 80, 443 } drop'
+    says 'on a, .*inet host input. keeps visitors' at a up --cluster shop
+    grep 'no recent backup' output
+    on a nft delete table inet host
     # The firewall check reads ufw's configuration files, even though ufw has loaded no rules.
     on a sh -c 'mkdir -p /etc/ufw; cd /etc/ufw; echo ENABLED=yes >ufw.conf; : >user.rules'
-    says 'ufw on a blocks' at a up --cluster shop
-    grep 'no recent backup' output
-    says 'ufw on a blocks' at a status
+    says 'on a, ufw keeps visitors' at a status
     on a isopod kubectl exec -n shop deploy/web -- sh -c "nc -w 60 $(hosts address a) 80 -e true && echo order >/data/order"
 
     at a site backups set --schedule '@every 10s'

@@ -1,8 +1,6 @@
 //! The parts that the engine's and the cluster's parents of a worker have in common: listening
-//! sockets and their handover, the host's firewall, the access log's files, and the link by which
-//! one worker serves both.
+//! sockets and their handover, the access log's files, and the link by which one worker serves both.
 
-pub mod firewall;
 pub mod link;
 mod log_files;
 mod log_line;

@@ -12,7 +12,7 @@ const USER_CHAIN: &str = "ufw-user-input";
 const IPTABLES: [&str; 2] = ["/usr/sbin/iptables", "/sbin/iptables"];
 
 /// Returns those of some TCP ports that are closed, or none if ufw is off or its rules cannot be read.
-pub fn closed_ports(ports: &[u16]) -> Vec<u16> {
+pub(crate) fn closed_ports(ports: &[u16]) -> Vec<u16> {
     closed_by(Path::new("/etc"), loaded_rules, ports)
 }
 
