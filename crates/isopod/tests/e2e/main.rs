@@ -17,6 +17,7 @@ mod released;
 mod rootless;
 mod shop;
 mod site;
+mod slow_link;
 mod soak;
 mod stock_host;
 mod stored_cluster;

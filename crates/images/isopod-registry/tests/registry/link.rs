@@ -64,8 +64,29 @@ async fn an_image_crosses_a_faulty_link() {
 }
 
 mod long {
+    use isopod_registry::Config;
+    use isopod_testkit::link::LOOPBACK;
+
+    use super::*;
+
+    /// The layer needs more than the minute for which a silent server is waited for.
+    #[tokio::test]
+    async fn a_layer_crosses_a_slow_link() {
+        let Some(registry) = Registry::open("a_layer_crosses_a_slow_link") else { return };
+        let link = FaultyLink::slow(LOOPBACK, registry.address.parse().unwrap()).unwrap();
+        let name = reference(&format!("{}/slow:1", link.address()));
+        let mut config = Config::default();
+        config.parallel_download.on_loopback = true;
+        let repository = client(config).repository(&name, None);
+
+        let content = noise(10_000_000, 1);
+        let blob = layer(&content);
+        repository.push_blob(&blob, Arc::new(content.clone()), &[], None).await.unwrap();
+        assert!(pull(&repository, &blob).await.unwrap() == content);
+    }
+
     #[tokio::test]
     async fn images_cross_200_faulty_links() {
-        super::push_and_pull("images_cross_200_faulty_links", 0..200).await;
+        push_and_pull("images_cross_200_faulty_links", 0..200).await;
     }
 }

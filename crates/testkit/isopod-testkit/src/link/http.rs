@@ -1,41 +1,25 @@
-//! A faulty link between a client and a server of plain HTTP/1.1, which draws its faults from a seed.
-//!
-//! It delays, throttles and cuts requests and answers, and answers with 429 or 5xx, both before and
-//! after the server has acted. No request fails more than twice in a row, so a client that repeats
-//! and resumes must finish.
+//! The link that draws a fate for each request of plain HTTP/1.1.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-const FAILURES_IN_A_ROW_MAX: u32 = 2;
+use super::{Draws, FAILURES_IN_A_ROW_MAX, Relay, lock};
+
 const STATUSES: [u16; 5] = [429, 500, 502, 503, 522];
 /// The number of pieces in which a slow answer arrives.
 const SLOW_PIECES: usize = 8;
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// A relay on loopback, which stops accepting when it is dropped.
-pub struct FaultyLink {
-    address: SocketAddr,
-    shared: Arc<Shared>,
-}
+pub(super) struct Requests(Mutex<History>);
 
-struct Shared {
-    server: SocketAddr,
-    draws: Mutex<Draws>,
-    is_closed: AtomicBool,
-}
-
-#[derive(Default)]
-struct Draws {
-    state: u64,
+struct History {
+    draws: Draws,
     /// The failures in a row, by method and path.
     streaks: HashMap<String, u32>,
-    failure_count: usize,
 }
 
 /// The fate of one request.
@@ -54,52 +38,15 @@ enum Fate {
     Cut(usize),
 }
 
-impl FaultyLink {
-    /// Starts a link to a server.
-    pub fn start(server: SocketAddr, seed: u64) -> io::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        let draws = Mutex::new(Draws { state: seed, ..Draws::default() });
-        let shared = Arc::new(Shared { server, draws, is_closed: AtomicBool::new(false) });
-        let link = Self { address: listener.local_addr()?, shared: shared.clone() };
-
-        thread::spawn(move || {
-            let is_open = |_: &TcpStream| !shared.is_closed.load(Ordering::SeqCst);
-            for client in listener.incoming().flatten().take_while(is_open) {
-                let shared = shared.clone();
-                // An error ends the connection, which is one more fault for the client.
-                thread::spawn(move || shared.relay(client));
-            }
-        });
-        Ok(link)
-    }
-
-    /// Returns the address for the client.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// Returns the number of requests that it has made fail, by which a test knows that it met some.
-    pub fn failure_count(&self) -> usize {
-        self.shared.draws().failure_count
+impl Requests {
+    pub(super) fn new(draws: Draws) -> Self {
+        Self(Mutex::new(History { draws, streaks: HashMap::new() }))
     }
 }
 
-impl Drop for FaultyLink {
-    fn drop(&mut self) {
-        self.shared.is_closed.store(true, Ordering::SeqCst);
-        // This only wakes the thread that accepts.
-        TcpStream::connect(self.address).ok();
-    }
-}
-
-impl Shared {
-    fn draws(&self) -> MutexGuard<'_, Draws> {
-        self.draws.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
+impl Relay for Requests {
     /// Serves one request, and ends the connection.
-    fn relay(&self, mut client: TcpStream) -> io::Result<()> {
-        client.set_nodelay(true)?;
+    fn relay(&self, mut client: TcpStream, server: SocketAddr) -> io::Result<()> {
         let mut input = BufReader::new(client.try_clone()?);
         match input.fill_buf()?.first() {
             None => return Ok(()),
@@ -109,9 +56,9 @@ impl Shared {
         }
         let (name, request) = read_request(&mut input)?;
 
-        let fate = self.draws().fate(name);
+        let fate = lock(&self.0).fate(name);
         let forward = || {
-            let mut server = TcpStream::connect(self.server)?;
+            let mut server = TcpStream::connect(server)?;
             server.write_all(&request)?;
             let mut answer = Vec::new();
             server.read_to_end(&mut answer).map(|_| answer)
@@ -136,15 +83,15 @@ impl Shared {
     }
 }
 
-impl Draws {
+impl History {
     fn fate(&mut self, request: String) -> Fate {
-        let status = STATUSES[self.below(STATUSES.len())];
-        let fate = match self.below(12) {
+        let status = STATUSES[self.draws.below(STATUSES.len())];
+        let fate = match self.draws.below(12) {
             0 => Fate::Refused(status),
             1 => Fate::Dropped,
             2 => Fate::Masked(status),
-            3 => Fate::Cut(self.below(100)),
-            4 => Fate::Slow(Duration::from_millis(self.below(4) as u64)),
+            3 => Fate::Cut(self.draws.below(100)),
+            4 => Fate::Slow(Duration::from_millis(self.draws.below(4) as u64)),
             _ => Fate::Passed,
         };
 
@@ -154,17 +101,8 @@ impl Draws {
             return if let Fate::Slow(_) = fate { fate } else { Fate::Passed };
         }
         *streak += 1;
-        self.failure_count += 1;
+        self.draws.count_failure();
         fate
-    }
-
-    /// Draws a number with Knuth's linear congruential generator, whose upper bits are the good ones.
-    fn below(&mut self, bound: usize) -> usize {
-        self.state = self
-            .state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.state >> 33) as usize % bound
     }
 }
 
