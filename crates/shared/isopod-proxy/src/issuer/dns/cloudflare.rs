@@ -63,26 +63,38 @@ impl Cloudflare {
         let found = zones.into_iter().find(|item| item.name == zone);
         Ok(found.ok_or_else(|| format!("the token sees no zone {zone}"))?.id)
     }
+
+    /// Returns the records at the path `records` that have this name and value.
+    fn find(&self, records: &str, record: &Record) -> Result<Vec<Item>, Cause> {
+        let query = format!("{records}?type=TXT&name={}&per_page=5000", record.name);
+        let mut items: Vec<Item> = self.call("GET", &query, None)?;
+        items.retain(|it| it.name == record.name && it.content.trim_matches('"') == record.value);
+        Ok(items)
+    }
 }
 
 impl Api for Cloudflare {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
         let records = format!("/zones/{}/dns_records", self.zone_id(zone)?);
-        let query = format!("{records}?type=TXT&name={}&per_page=5000", record.name);
-        let mut existing: Vec<Item> = self.call("GET", &query, None)?;
-        existing
-            .retain(|it| it.name == record.name && it.content.trim_matches('"') == record.value);
+        let existing = self.find(&records, record)?;
+        let write =
+            |method, path: &str, body| self.call::<IgnoredAny>(method, path, body).map(drop);
 
-        // Adding a record twice is an error here, and a CA repeats the value of a pending order.
-        if change == Change::Add && existing.is_empty() {
-            let content = record.quoted_value();
-            let body =
-                json!({"type": "TXT", "name": record.name, "content": content, "ttl": TTL_S});
-            self.call::<IgnoredAny>("POST", &records, Some(body))?;
-        }
-        for item in existing.iter().filter(|_| change == Change::Remove) {
-            self.call::<IgnoredAny>("DELETE", &format!("{records}/{}", item.id), None)?;
-        }
-        Ok(())
+        let written = match change {
+            // Adding a record twice is an error here, and a CA repeats the value of a pending order.
+            Change::Add if !existing.is_empty() => Ok(()),
+            Change::Add => {
+                let content = record.quoted_value();
+                let body =
+                    json!({"type": "TXT", "name": record.name, "content": content, "ttl": TTL_S});
+                write("POST", &records, Some(body))
+            }
+            Change::Remove => existing
+                .iter()
+                .try_for_each(|item| write("DELETE", &format!("{records}/{}", item.id), None)),
+        };
+        written.or_else(|error| {
+            change.confirm(error, self.find(&records, record).map(|items| !items.is_empty()))
+        })
     }
 }

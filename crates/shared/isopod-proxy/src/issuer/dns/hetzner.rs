@@ -29,6 +29,13 @@ struct RecordSets {
 struct RecordSet {
     /// `None` stands for the zone's default.
     ttl: Option<u32>,
+    #[serde(default)]
+    records: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+struct Value {
+    value: String,
 }
 
 #[derive(Deserialize)]
@@ -56,11 +63,11 @@ impl Hetzner {
         JsonApi::parse(settings, ENDPOINT).map(Self)
     }
 
-    /// Returns the TTL for a new record. The API refuses any other than that of the name's records.
-    fn ttl(&self, zone: &str, name: &str) -> Result<Option<u32>, Cause> {
+    /// Returns a name's TXT records, if it has any.
+    fn record_set(&self, zone: &str, name: &str) -> Result<Option<RecordSet>, Cause> {
         let path = format!("/zones/{zone}/rrsets?name={name}&type=TXT");
         let RecordSets { rrsets } = self.0.call("GET", &path, None)?;
-        Ok(rrsets.first().map_or(Some(TTL_S), |set| set.ttl))
+        Ok(rrsets.into_iter().next())
     }
 
     /// Polls an action until it has ended.
@@ -92,16 +99,24 @@ impl Api for Hetzner {
         let records = json!([{"value": record.quoted_value()}]);
         let (verb, body) = match change {
             Change::Add => {
-                ("add_records", json!({"ttl": self.ttl(zone, name)?, "records": records}))
+                // The API refuses any other TTL than that of the name's records.
+                let ttl = self.record_set(zone, name)?.map_or(Some(TTL_S), |set| set.ttl);
+                ("add_records", json!({"ttl": ttl, "records": records}))
             }
             Change::Remove => ("remove_records", json!({"records": records})),
         };
 
         let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
         match self.0.call::<Answer>("POST", &path, Some(body)) {
+            Ok(answer) => self.wait_for(answer.action),
             // A CA repeats the value of a pending order. The API has no code for this cause.
             Err(error) if error.to_string().contains("duplicate value") => Ok(()),
-            answer => self.wait_for(answer?.action),
+            Err(error) => {
+                let value = record.quoted_value();
+                let has_value = |set: RecordSet| set.records.iter().any(|it| it.value == value);
+                let set = self.record_set(zone, name);
+                change.confirm(error, set.map(|set| set.is_some_and(has_value)))
+            }
         }
     }
 }

@@ -160,6 +160,15 @@ impl fmt::Debug for DnsProvider {
     }
 }
 
+impl Change {
+    /// Judges a write that has failed by whether the record exists now. A provider refuses a request
+    /// that it has carried out, if that is repeated because its answer was lost.
+    fn confirm(self, error: Cause, exists: Result<bool, Cause>) -> Result<(), Cause> {
+        let is_done = exists.is_ok_and(|exists| exists == (self == Self::Add));
+        if is_done { Ok(()) } else { Err(error) }
+    }
+}
+
 impl Record {
     pub(super) fn new(host: &str, value: String) -> Self {
         Self { name: format!("_acme-challenge.{}", host.trim_start_matches("*.")), value }
@@ -256,5 +265,7 @@ impl JsonApi {
     }
 }
 
+#[cfg(test)]
+mod link_tests;
 #[cfg(test)]
 mod tests;

@@ -11,12 +11,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
 use isopod_dns::kinds;
+use isopod_http::{Retries, RetryPolicy, Setback};
 use ring::hmac;
 
 use super::{Api, Change, Record, Settings, TTL_S, propagation};
 use crate::Cause;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// The issuer's back-off deals with longer outages.
+const RETRY: RetryPolicy = RetryPolicy { attempts: 3, ..RetryPolicy::USUAL };
 const OPCODE_UPDATE: u16 = 5 << 11;
 const CLASS_IN: u16 = 1;
 /// In an update, it deletes one record.
@@ -74,6 +77,21 @@ impl Server {
         // The signature is the only additional record.
         message[11] = 1;
     }
+
+    /// Returns the header of the first answer from any address. An update without prerequisites has
+    /// the same result if it arrives twice.
+    fn send(&self, message: &[u8]) -> Result<[u8; 12], Cause> {
+        let mut retries = Retries::new(&RETRY);
+        loop {
+            let mut answer = Err("it has no address".into());
+            for address in propagation::addresses(&self.address)? {
+                answer = answer.or_else(|_: Cause| exchange(address, message));
+            }
+            let Err(error) = &answer else { return answer };
+            let wait = retries.next_wait(Setback::Failure);
+            std::thread::sleep(wait.ok_or_else(|| format!("{}: {error}", self.address))?);
+        }
+    }
 }
 
 impl Api for Server {
@@ -81,11 +99,7 @@ impl Api for Server {
         let mut message = update(zone, record, change);
         self.sign(&mut message, Timestamp::now().seconds());
 
-        let mut answer = Err("it has no address".into());
-        for address in propagation::addresses(&self.address)? {
-            answer = answer.or_else(|_: Cause| exchange(address, &message));
-        }
-        let header = answer.map_err(|error| format!("{}: {error}", self.address))?;
+        let header = self.send(&message)?;
         if header[..2] != message[..2] {
             return Err("the server answered another message".into());
         }

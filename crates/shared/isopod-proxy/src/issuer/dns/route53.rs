@@ -89,9 +89,14 @@ impl Api for Route53 {
             false => ("UPSERT", wanted),
         };
 
-        let answer =
-            client.call("POST", &sets, &change_batch(action, &record.name, &ttl, &values))?;
-        if change == Change::Add { client.wait_until_in_sync(answer.xml()?) } else { Ok(()) }
+        match client.call("POST", &sets, &change_batch(action, &record.name, &ttl, &values)) {
+            Ok(answer) if change == Change::Add => client.wait_until_in_sync(answer.xml()?),
+            Ok(_) => Ok(()),
+            Err(error) => {
+                let now = client.txt_records(&sets, &record.name);
+                change.confirm(error, now.map(|(_, now)| now.contains(&record.quoted_value())))
+            }
+        }
     }
 }
 

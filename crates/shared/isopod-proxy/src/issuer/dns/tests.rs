@@ -14,10 +14,7 @@ fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<()
         for (start, part, status, answer) in script {
             let mut stream = BufReader::new(listener.accept().unwrap().0);
             let request = isopod_testkit::mock::Request::read(&mut stream).unwrap();
-            let head = request.head.join(
-                "
-",
-            );
+            let head = request.head.join("\n");
             let body = String::from_utf8(request.body).unwrap();
             assert!(head.starts_with(start) && body.contains(part), "{head}{body}");
             assert!(
@@ -63,6 +60,9 @@ fn cloudflare_changes_only_our_record() {
     ];
     assert_eq!(play(settings, script), Ok(()));
 
+    const NONE: (&str, &str, u16, &str) = (LIST, "", 200, r#"{"result":[]}"#);
+    let error = play(settings, &[ZONES, NONE, ("POST ", "", 400, "quota"), NONE]).unwrap_err();
+    assert!(error.ends_with("400: quota"), "{error}");
     let error = play(settings, &[("GET /zones?", "", 403, "bad token s3cret")]).unwrap_err();
     assert!(error.ends_with("403: bad token ***"), "{error}");
     let error = play(settings, &[("GET /zones?", "", 200, r#"{"result":[]}"#)]).unwrap_err();
@@ -137,6 +137,13 @@ fn route53_keeps_the_other_values_of_a_name() {
              <Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL>\
              <ResourceRecords><ResourceRecord><Value>&quot;old&quot;</Value></ResourceRecord>\
              </ResourceRecords></ResourceRecordSet></ResourceRecordSets></Response>",
+        ),
+        // Route 53 takes one change of a zone at a time.
+        (
+            CHANGE,
+            "",
+            400,
+            "<ErrorResponse><Error><Code>PriorRequestNotComplete</Code></Error></ErrorResponse>",
         ),
         (
             CHANGE,
