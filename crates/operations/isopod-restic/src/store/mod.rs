@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use isopod_http::RetryPolicy;
 
 pub(crate) use self::folder::Folder;
 pub use self::relay::Relay;
@@ -55,7 +56,9 @@ pub(crate) fn open(location: &Location) -> Result<Arc<dyn Store>> {
     Ok(match &location.kind {
         Kind::Folder(path) => Arc::new(Folder::new(path)),
         Kind::Sftp { destination, port, path } => {
-            Arc::new(sftp::Sftp::connect(sftp::ssh(destination, *port), path).map_err(failed)?)
+            let (destination, port) = (destination.clone(), *port);
+            let ssh = move || sftp::ssh(&destination, port);
+            Arc::new(sftp::Sftp::connect(ssh, path, RetryPolicy::USUAL).map_err(failed)?)
         }
         Kind::Rest { url, login } => {
             Arc::new(rest::Rest::new(url, login.as_ref(), &location.variables).map_err(failed)?)

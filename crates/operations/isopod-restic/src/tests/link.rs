@@ -1,23 +1,33 @@
 //! The life of a repository behind a link that draws its faults from a seed.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_aws::{Arguments, Aws, Bucket};
-use isopod_testkit::link::FaultyLink;
+use isopod_http::RetryPolicy;
+use isopod_testkit::link::{FaultyLink, LOOPBACK, for_seeds};
 use rustic_core::FileType;
 
 use super::rest::Server;
-use super::{Fixture, noise};
+use super::{Fixture, SFTP_SERVER, noise, shell};
 use crate::location::Login;
-use crate::store::{Rest, S3, Store};
+use crate::store::{Rest, S3, Sftp, Store, TEMPORARY_MARK};
 use crate::{Access, Repository, Result};
 
 const WAIT: Duration = Duration::from_millis(1);
+const PROTOCOLS: [Protocol; 3] = [Protocol::Rest, Protocol::S3, Protocol::Sftp];
 
-type Connect = fn(SocketAddr) -> Arc<dyn Store>;
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Protocol {
+    Rest,
+    S3,
+    Sftp,
+}
 
 struct Keys;
 
@@ -45,13 +55,59 @@ fn s3(address: SocketAddr) -> Arc<dyn Store> {
     Arc::new(S3::of_bucket(Bucket::new(aws, format!("http://{address}/repo"), "")))
 }
 
+/// socat stands in for `ssh`.
+fn sftp(address: SocketAddr) -> Arc<dyn Store> {
+    let retry = RetryPolicy { first_wait: WAIT, ..RetryPolicy::USUAL };
+    let connect = || {
+        let client = shell(format!("exec socat -t 0 - TCP:{address},nodelay 2>/dev/null"));
+        Sftp::connect(client, "sftp", retry.clone())
+    };
+    // The first login is left to the user to repeat.
+    Arc::new(connect().or_else(|_| connect()).or_else(|_| connect()).expect("a login"))
+}
+
+/// Runs OpenSSH's SFTP server in a directory for each connection.
+fn sftp_server(directory: &Path) -> SocketAddr {
+    let listener = TcpListener::bind(LOOPBACK).expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let directory = directory.to_owned();
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            client.set_nodelay(true).expect("a socket");
+            let mut server = Command::new(SFTP_SERVER);
+            server.stdin(OwnedFd::from(client.try_clone().expect("a copy")));
+            server.stdout(OwnedFd::from(client)).current_dir(&directory);
+            std::thread::spawn(move || server.status());
+        }
+    });
+    address
+}
+
+impl Protocol {
+    fn serve(self, fixture: &Fixture) -> SocketAddr {
+        match self {
+            Self::Rest | Self::S3 => Server::listen(false),
+            Self::Sftp => sftp_server(fixture.directory.path()),
+        }
+    }
+
+    fn connect(self, address: SocketAddr) -> Arc<dyn Store> {
+        match self {
+            Self::Rest => rest(address),
+            Self::S3 => s3(address),
+            Self::Sftp => sftp(address),
+        }
+    }
+}
+
 /// Backs up twice, prunes and restores through the link, and judges the result without it.
-fn live(connect: Connect, seed: u64) -> Result<()> {
-    let server = Server::listen(false);
-    let link = FaultyLink::start(server, seed).expect("a link");
+fn live(protocol: Protocol, seed: u64) -> Result<FaultyLink> {
     let fixture = Fixture::new();
-    let repository =
-        Repository::init_on(connect(link.address()), "link".into(), &fixture.credentials)?;
+    let server = protocol.serve(&fixture);
+    let start = if protocol == Protocol::Sftp { FaultyLink::of_bytes } else { FaultyLink::start };
+    let link = start(server, seed).expect("a link");
+    let store = protocol.connect(link.address());
+    let repository = Repository::init_on(store, "link".into(), &fixture.credentials)?;
 
     fixture.write("source/file", noise(1, 9000));
     let old = fixture.back_up(&repository)?;
@@ -59,21 +115,22 @@ fn live(connect: Connect, seed: u64) -> Result<()> {
     let new = fixture.back_up(&repository)?;
     repository.prune(&repository.lock(Access::Exclusive)?, &[old])?;
     assert_eq!(repository.reader(&new)?.read("/volumes/data/file".as_ref())?, noise(2, 9001));
-    assert!(link.failure_count() > 0);
 
-    let direct = Repository::open_on(connect(server), "direct".into(), &fixture.credentials)?;
+    let direct =
+        Repository::open_on(protocol.connect(server), "direct".into(), &fixture.credentials)?;
     assert_eq!(direct.check(true)?, [""; 0]);
     assert_eq!(Vec::from_iter(direct.files.list(FileType::Snapshot)?.into_keys()), [*new.0.id]);
-    assert_eq!(direct.files.store.list("locks").expect("a listing"), []);
-    Ok(())
+    // The server of a lost connection may create its temporary file late.
+    let locks = direct.files.store.list("locks").expect("a listing");
+    assert!(locks.iter().all(|(path, _)| path.contains(TEMPORARY_MARK)), "{locks:?}");
+    Ok(link)
 }
 
 fn run(seeds: Range<u64>) {
-    for seed in seeds {
-        for (name, connect) in [("REST", rest as Connect), ("S3", s3)] {
-            let result = live(connect, seed);
-            assert!(result.is_ok(), "{name}, seed {seed}: {result:?}");
-        }
+    for protocol in PROTOCOLS {
+        for_seeds(seeds.clone(), |seed| {
+            live(protocol, seed).unwrap_or_else(|error| panic!("{protocol:?}: {error:?}"))
+        });
     }
 }
 
@@ -83,8 +140,36 @@ fn a_repository_works_behind_a_faulty_link() {
 }
 
 mod long {
+    use super::*;
+
     #[test]
     fn repositories_work_behind_200_faulty_links() {
-        super::run(0..200);
+        run(0..200);
+    }
+
+    /// The pack needs more than the minute for which a silent server is waited for.
+    fn back_up_slowly(protocol: Protocol) -> Result<()> {
+        let fixture = Fixture::new();
+        let link = FaultyLink::slow(LOOPBACK, protocol.serve(&fixture)).expect("a link");
+        let store = protocol.connect(link.address());
+        let repository = Repository::init_on(store, "link".into(), &fixture.credentials)?;
+
+        let content = noise(1, 10_000_000);
+        fixture.write("source/file", &content);
+        let snapshot = fixture.back_up(&repository)?;
+        assert!(repository.reader(&snapshot)?.read("/volumes/data/file".as_ref())? == content);
+        Ok(())
+    }
+
+    #[test]
+    fn a_backup_crosses_a_slow_link() {
+        std::thread::scope(|scope| {
+            for protocol in PROTOCOLS {
+                scope.spawn(move || {
+                    back_up_slowly(protocol)
+                        .unwrap_or_else(|error| panic!("{protocol:?}: {error:?}"));
+                });
+            }
+        });
     }
 }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
+use isopod_http::RetryPolicy;
 use rustic_core::Credentials;
 use rustic_core::repofile::MasterKey;
 use tempfile::TempDir;
@@ -552,9 +553,18 @@ fn a_login_that_prints_is_explained() {
     assert!(error.to_string().contains("must print nothing"), "{error}");
 }
 
+/// Returns a maker of commands that run a script.
+fn shell(script: String) -> impl Fn() -> tokio::process::Command {
+    move || {
+        let mut command = tokio::process::Command::new("sh");
+        command.args(["-c", &script]);
+        command
+    }
+}
+
 #[test]
 fn a_failed_login_ends_at_once() {
-    assert!(Sftp::connect(tokio::process::Command::new("false"), "repository").is_err());
+    assert!(Sftp::connect(shell("false".into()), "repository", RetryPolicy::USUAL).is_err());
 }
 
 mod peers {
@@ -564,8 +574,21 @@ mod peers {
     fn openssh_is_a_store() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
         let root = directory.path().join("a/b");
-        let server = tokio::process::Command::new(SFTP_SERVER);
-        check_store(&Sftp::connect(server, &root.to_string_lossy())?)
+        let server = shell(format!("exec {SFTP_SERVER}"));
+        check_store(&Sftp::connect(server, &root.to_string_lossy(), RetryPolicy::NEVER)?)
+    }
+
+    #[test]
+    fn a_full_sftp_server_is_named_and_keeps_no_half_file() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        // The server has one status for a full disk and for a file above its limit.
+        let server = shell(format!("trap '' XFSZ; ulimit -f 1; exec {SFTP_SERVER}"));
+        let store = Sftp::connect(server, &directory.path().to_string_lossy(), RetryPolicy::NEVER)?;
+
+        let error = store.write("index/a", &[noise(1, 100_000).into()]).expect_err("no space");
+        assert!(error.to_string().ends_with("check the server's free space and quota"), "{error}");
+        assert_eq!(store.list("index")?, []);
+        Ok(())
     }
 }
 

@@ -1,12 +1,12 @@
-//! A repository on an SFTP server, reached through the user's own `ssh`, with its settings and keys.
+//! One SFTP session, over the standard streams of a command.
 
 use std::collections::HashSet;
-use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -19,17 +19,13 @@ use tokio::process::{Child, Command};
 use tokio::runtime::Runtime;
 use tokio_util::io::InspectReader;
 
-use super::{Store, parents, temporary_name};
 use crate::parallel;
+use crate::store::parents;
 
-/// The longest wait for one answer. The first includes the login, which may ask for a passphrase.
-const TIMEOUT_SECONDS: u64 = 300;
+/// The time for which the server may send nothing. That allows for a login that asks for a passphrase.
+const SILENCE_LIMIT: Duration = Duration::from_secs(300);
 const GREETING: &str =
     "the server sent text in place of SFTP: make the account's shell print nothing at login";
-/// The longest transfer of one file, which ends a write that the server never acknowledges.
-const TRANSFER_LIMIT: std::time::Duration = std::time::Duration::from_secs(1200);
-/// The owner that the kernel shows for a file of an unmapped ID.
-const OVERFLOW_UID: u32 = 65534;
 /// The size of a read or a write that every server takes, and the one that OpenSSH's takes.
 const DEFAULT_PIECE_BYTES: u64 = 32 << 10;
 const MAX_PIECE_BYTES: u64 = 255 << 10;
@@ -38,13 +34,15 @@ const WINDOW_BYTES: u64 = 2 << 20;
 /// The number of directories that are read at a time.
 const STREAMS: usize = 32;
 
-pub(crate) struct Sftp {
+pub(super) struct Connection {
     session: Arc<RawSftpSession>,
     abilities: Abilities,
     root: String,
     /// The directories below `data` that are known to exist.
     pack_directories: Mutex<HashSet<String>>,
     server: tokio::sync::Mutex<Child>,
+    received_bytes: Arc<AtomicUsize>,
+    is_lost: AtomicBool,
     runtime: Runtime,
 }
 
@@ -52,33 +50,6 @@ pub(crate) struct Sftp {
 struct Abilities {
     can_sync: bool,
     piece_bytes: u64,
-}
-
-/// Returns the options for an `ssh` that carries a repository.
-pub fn ssh_options() -> Vec<OsString> {
-    let keepalive = ["-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=4"];
-    let mut options = Vec::from(keepalive.map(OsString::from));
-
-    // In a user namespace root's files seem to belong to nobody, and ssh refuses to run if the
-    // system's configuration includes such a file. Naming the user's own skips the system's.
-    let includes = std::fs::read_dir("/etc/ssh/ssh_config.d").into_iter().flatten().flatten();
-    if includes.flat_map(|entry| entry.metadata()).any(|file| file.uid() == OVERFLOW_UID) {
-        let own = std::env::home_dir().map(|home| home.join(".ssh/config"));
-        let own = own.filter(|file| file.exists()).unwrap_or_else(|| "/dev/null".into());
-        options.extend(["-F".into(), own.into()]);
-    }
-    options
-}
-
-/// Returns the command whose standard streams are the server's SFTP subsystem.
-pub(super) fn ssh(destination: &str, port: Option<u16>) -> Command {
-    let mut command = Command::new("ssh");
-    command.args(ssh_options()).arg("-s");
-    if let Some(port) = port {
-        command.args(["-p", &port.to_string()]);
-    }
-    command.args(["--", destination, "sftp"]);
-    command
 }
 
 impl Abilities {
@@ -97,10 +68,11 @@ impl Abilities {
     }
 }
 
-impl Sftp {
-    pub(crate) fn connect(mut command: Command, root: &str) -> io::Result<Self> {
+impl Connection {
+    pub(super) fn open(mut command: Command, root: &str) -> io::Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let received_bytes = Arc::new(AtomicUsize::new(0));
 
         let (session, abilities, server) = runtime.block_on(async {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
@@ -113,7 +85,9 @@ impl Sftp {
             // The first byte of a packet's length is 0. That of a greeting would mean gigabytes.
             let (sender, first_byte) = tokio::sync::oneshot::channel();
             let mut sender = Some(sender);
+            let received_bytes = received_bytes.clone();
             let output = InspectReader::new(output, move |bytes: &[u8]| {
+                received_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
                 if let Some(&byte) = bytes.first()
                     && let Some(sender) = sender.take()
                 {
@@ -121,13 +95,16 @@ impl Sftp {
                 }
             });
 
-            let config = Config { request_timeout_secs: TIMEOUT_SECONDS, ..Config::default() };
+            let config =
+                Config { request_timeout_secs: SILENCE_LIMIT.as_secs(), ..Config::default() };
             let session = RawSftpSession::new_with_config(tokio::io::join(output, input), config);
             let abilities = tokio::select! {
                 abilities = Abilities::negotiate(&session) => abilities.map_err(convert)?,
                 status = server.wait() => return Err(ended_at_login(status?)),
                 Ok(1..) = first_byte => return Err(io::Error::other(GREETING)),
             };
+            // On a slow link a request waits for those before it, so `run` limits only silence.
+            session.set_timeout(u32::MAX.into());
             io::Result::Ok((session, abilities, server))
         })?;
 
@@ -137,18 +114,37 @@ impl Sftp {
             root: root.to_owned(),
             pack_directories: Mutex::default(),
             server: server.into(),
+            received_bytes,
+            is_lost: AtomicBool::new(false),
             runtime,
         })
     }
 
-    /// Runs requests until they end, `ssh` ends, or the time is up.
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+    }
+
+    /// Runs requests until they end, `ssh` ends, or the server falls silent.
     fn run<T>(&self, requests: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        self.runtime.block_on(async {
+        let result = self.runtime.block_on(async {
             tokio::select! {
-                result = tokio::time::timeout(TRANSFER_LIMIT, requests) => result?,
+                result = requests => result,
                 status = async { self.server.lock().await.wait().await } => Err(ended(status?)),
+                () = self.silence() => Err(lost("the server has stopped answering")),
             }
-        })
+        });
+        self.is_lost.fetch_or(result.as_ref().is_err_and(is_lost), Ordering::Relaxed);
+        result
+    }
+
+    async fn silence(&self) {
+        loop {
+            let before = self.received_bytes.load(Ordering::Relaxed);
+            tokio::time::sleep(SILENCE_LIMIT).await;
+            if self.received_bytes.load(Ordering::Relaxed) == before {
+                return;
+            }
+        }
     }
 
     fn full(&self, path: &str) -> String {
@@ -177,7 +173,8 @@ impl Sftp {
         let Err(error) = self.session.mkdir(path, FileAttributes::empty()).await else {
             return Ok(());
         };
-        self.session.stat(path).await.map(drop).map_err(|_| convert(error))
+        let status = self.session.stat(path).await.map(drop).map_err(convert);
+        status.map_err(|later| if is_lost(&later) { later } else { convert(error) })
     }
 
     async fn read_directory(&self, path: &str) -> io::Result<Vec<File>> {
@@ -188,7 +185,10 @@ impl Sftp {
                 Ok(batch) => entries.extend(batch.files),
                 Err(error) if is_end(&error) => break Ok(()),
                 // This must not pass for a directory that is missing, and so empty.
-                Err(error) => break Err(io::Error::other(error.to_string())),
+                Err(error @ SftpError::Status(_)) => {
+                    break Err(io::Error::other(error.to_string()));
+                }
+                Err(error) => break Err(convert(error)),
             }
         };
         self.close_later(handle);
@@ -267,10 +267,8 @@ impl Sftp {
             _ => convert(error),
         })
     }
-}
 
-impl Store for Sftp {
-    fn create(&self) -> io::Result<()> {
+    pub(super) fn create(&self) -> io::Result<()> {
         self.run(async {
             for directory in parents(&self.full("")) {
                 self.create_directory(directory).await?;
@@ -279,7 +277,7 @@ impl Store for Sftp {
         })
     }
 
-    fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+    pub(super) fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
         let entries = match self.run(self.read_directory(directory)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
@@ -301,7 +299,7 @@ impl Store for Sftp {
         Ok(files)
     }
 
-    fn read(&self, path: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
+    pub(super) fn read(&self, path: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
         self.run(async {
             let opened =
                 self.session.open(self.full(path), OpenFlags::READ, FileAttributes::empty());
@@ -312,12 +310,9 @@ impl Store for Sftp {
         })
     }
 
-    fn write(&self, path: &str, content: &[Bytes]) -> io::Result<()> {
-        let content = match content {
-            [whole] => whole.clone(),
-            pieces => pieces.concat().into(),
-        };
-        let temporary = self.full(&temporary_name(path));
+    /// Uploads to the path `temporary`, and renames that.
+    pub(super) fn write(&self, path: &str, temporary: &str, content: &[u8]) -> io::Result<()> {
+        let temporary = self.full(temporary);
         let pack_directory = parents(path).nth(1);
         let new_directory =
             pack_directory.filter(|it| lock(&self.pack_directories).insert((*it).to_owned()));
@@ -327,12 +322,12 @@ impl Store for Sftp {
             if let Some(directory) = new_directory {
                 self.session.mkdir(self.full(directory), FileAttributes::empty()).await.ok();
             }
-            let mut result = self.upload(&temporary, &content).await;
+            let mut result = self.upload(&temporary, content).await;
             if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
                 for parent in parents(path) {
                     self.create_directory(&self.full(parent)).await?;
                 }
-                result = self.upload(&temporary, &content).await;
+                result = self.upload(&temporary, content).await;
             }
 
             if result.is_ok() {
@@ -347,7 +342,7 @@ impl Store for Sftp {
         })
     }
 
-    fn remove(&self, path: &str) -> io::Result<()> {
+    pub(super) fn remove(&self, path: &str) -> io::Result<()> {
         match self.run(async { self.session.remove(self.full(path)).await.map_err(convert) }) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.map(drop),
@@ -369,16 +364,30 @@ fn convert(error: SftpError) -> io::Error {
         SftpError::Status(status) if status.status_code == StatusCode::NoSuchFile => {
             ErrorKind::NotFound.into()
         }
-        _ => io::Error::other(error.to_string()),
+        SftpError::Status(_) | SftpError::Limited(_) | SftpError::UnexpectedPacket => {
+            io::Error::other(error.to_string())
+        }
+        SftpError::IO(_) | SftpError::Timeout | SftpError::UnexpectedBehavior(_) => {
+            lost(error.to_string())
+        }
     }
 }
 
+/// Returns whether an error means that the connection is lost, so that a new one may do better.
+pub(super) fn is_lost(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::ConnectionAborted
+}
+
+fn lost(cause: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::ConnectionAborted, cause.into())
+}
+
 fn ended(status: std::process::ExitStatus) -> io::Error {
-    io::Error::other(format!("ssh ended with {status}"))
+    lost(format!("ssh ended with {status}"))
 }
 
 fn ended_at_login(status: std::process::ExitStatus) -> io::Error {
-    io::Error::other(format!(
+    lost(format!(
         "{}; if the host is up, check that it accepts this account's SSH key (root's, on a \
          server), and is in its known_hosts",
         ended(status)
@@ -394,7 +403,7 @@ mod tests {
         let mut server = Command::new("sh");
         server.args(["-c", "echo Welcome; exec sleep 600"]);
         assert_eq!(
-            Sftp::connect(server, "/").err().map(|it| it.to_string()),
+            Connection::open(server, "/").err().map(|it| it.to_string()),
             Some(GREETING.into())
         );
     }
