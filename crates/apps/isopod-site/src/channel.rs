@@ -65,7 +65,9 @@ impl Channel {
             Kind::Webhook { format } => {
                 Webhook::parse(&self.url, format.as_deref())?.send(alert, host).map(drop)
             }
-            Kind::Email { from, to } => Mailer::new(&self.url, from, to)?.send(&alert.line(host)),
+            Kind::Email { from, to } => {
+                Mailer::new(&self.url, from, to)?.send(&alert.id(host), &alert.line(host))
+            }
             Kind::HealthPing | Kind::BackupPing => self.ping(),
         }
     }

@@ -17,6 +17,8 @@ pub mod channel;
 mod cluster;
 pub mod document;
 mod launcher;
+#[cfg(test)]
+mod link_tests;
 mod operations;
 pub mod record;
 mod recovery;

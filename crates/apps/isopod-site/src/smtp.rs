@@ -85,14 +85,15 @@ impl Mailer {
         Ok(Self { host, port: port.unwrap_or(default_port), security, login, from, to })
     }
 
-    /// Sends a line. After [`PartlyDelivered`] it must not be sent again.
-    pub(crate) fn send(&self, line: &str) -> Result<()> {
-        crate::block_on(self.submit(line))
+    /// Sends a line. A repetition has the same `id`, by which mail programs know it. After
+    /// [`PartlyDelivered`] it must not be sent again.
+    pub(crate) fn send(&self, id: &str, line: &str) -> Result<()> {
+        crate::block_on(self.submit(id, line))
             .with_context(|| format!("cannot send an e-mail through {}:{}", self.host, self.port))
     }
 
-    async fn submit(&self, line: &str) -> Result<()> {
-        let message = self.message(line)?.formatted();
+    async fn submit(&self, id: &str, line: &str) -> Result<()> {
+        let message = self.message(id, line)?.formatted();
         let mut server = self.open().await?;
         if let Some(login) = &self.login {
             let mechanisms = [Mechanism::Plain, Mechanism::Login];
@@ -161,13 +162,13 @@ impl Mailer {
     }
 
     /// The line holds text that others have chosen, so the subject gets only its printable ASCII.
-    fn message(&self, line: &str) -> Result<Message> {
+    fn message(&self, id: &str, line: &str) -> Result<Message> {
         let printable = line.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' });
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
         let mut message = Message::builder()
             .from(Mailbox::new(Some("isopod".into()), self.from.clone()))
             .subject(String::from_iter(printable.take(SUBJECT_CHARACTERS_MAX)))
-            .message_id(Some(format!("<{}@{}>", isopod_base::id::full(), self.from.domain())))
+            .message_id(Some(format!("<{id}@{}>", self.from.domain())))
             .raw_header(HeaderValue::new(automatic, "auto-generated".into()));
         for recipient in &self.to {
             message = message.to(recipient.clone().into());
@@ -250,7 +251,7 @@ pub fn fuzz(input: &[u8]) {
     let (url, line) = input.split_once('\n').unwrap_or((&input, ""));
     let Ok(mailer) = Mailer::new(url, "a@b", &["c@d".to_owned()]) else { return };
 
-    let message = mailer.message(line).expect("any text can be sent");
+    let message = mailer.message("1", line).expect("any text can be sent");
     assert!(message.formatted().is_ascii(), "a server need not take other bytes");
 }
 
@@ -276,7 +277,7 @@ mod tests {
 
         let to = ["you@b.test", "old@b.test"].map(String::from);
         let mailer = Mailer { security, ..Mailer::new(&url, "me@a.test", &to).unwrap() };
-        (mailer.send(line), server.join().unwrap())
+        (mailer.send("1", line), server.join().unwrap())
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use isopod_base::Digest;
+use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::status::{Fault, Report, State};
@@ -65,13 +67,23 @@ pub struct Alert {
     pub(super) part: String,
     pub(super) key: String,
     pub(super) message: String,
+    /// The time at which its problem began.
+    #[serde(skip)]
+    pub(super) since_s: i64,
 }
 
 impl Alert {
     /// Returns the message that shows that a channel works.
     pub fn test() -> Self {
         let message = "alerts of isopod status arrive here".to_owned();
-        Self { status: Change::Test, part: String::new(), key: String::new(), message }
+        let since_s = Timestamp::now().seconds();
+        Self { status: Change::Test, part: String::new(), key: String::new(), message, since_s }
+    }
+
+    /// Returns its identity, by which a receiver knows a repetition after a lost confirmation.
+    pub fn id(&self, host: &str) -> String {
+        let Self { status, part, key, message: _ /* its counts change */, since_s } = self;
+        Digest::sha256(format!("{host} {status:?} {part} {key} {since_s}").as_bytes()).hex().into()
     }
 
     /// Returns it as one line about a machine.
@@ -126,6 +138,7 @@ impl Ledger {
                     part: part.clone(),
                     key: key.clone(),
                     message: entry.message.clone(),
+                    since_s: entry.first_seen_s,
                 });
                 true
             });

@@ -1,9 +1,14 @@
 //! The receiver of alerts: its message format, and the delivery of one message.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_command::output::{ellipsis, sanitize};
-use isopod_http::{Client, Method, Options, Request, Response, Scheme, StatusCode, Url};
+use isopod_http::{
+    Client, Method, Options, Request, RequestError, Response, Retries, RetryPolicy, Scheme,
+    Setback, StatusCode, Url,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -12,6 +17,9 @@ use super::ledger::{Alert, Change, FORMAT};
 /// Discord refuses more than 2,000 characters, and ntfy makes a file of more than 4,096 bytes.
 const CHAT_CHARACTERS_MAX: usize = 1000;
 const REDIRECTS_MAX: usize = 5;
+/// A round waits only for a short `Retry-After`. The next round deals with any other failure.
+const RETRY: RetryPolicy =
+    RetryPolicy { attempts: 3, longest_retry_after: Duration::from_secs(5), ..RetryPolicy::USUAL };
 /// The part of a refusal's body that is shown.
 const REFUSAL_BYTES_MAX: usize = 4096;
 const REFUSAL_CHARACTERS_MAX: usize = 200;
@@ -59,6 +67,7 @@ impl Format {
 #[derive(Serialize)]
 struct Body<'a> {
     version: u32,
+    id: String,
     /// The line that chat services show.
     text: &'a str,
     host: &'a str,
@@ -135,7 +144,14 @@ impl Webhook {
         let body = match self.format {
             Format::Json => {
                 let time = Timestamp::now().rfc3339();
-                serde_json::to_vec(&Body { version: FORMAT, text: line, host, time, alert })?
+                serde_json::to_vec(&Body {
+                    version: FORMAT,
+                    id: alert.id(host),
+                    text: line,
+                    host,
+                    time,
+                    alert,
+                })?
             }
             Format::Slack => {
                 let text = short.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
@@ -167,7 +183,7 @@ impl Webhook {
                 request = request.basic_auth(user, password);
             }
 
-            let mut response = client.send(&request).await?;
+            let mut response = send_patiently(&client, &request).await?;
             if response.status.is_success() {
                 // Healthchecks.io answers 200 even if it has not recorded the ping.
                 return match &response.body.read_beginning(REFUSAL_BYTES_MAX).await[..] {
@@ -231,6 +247,17 @@ impl Webhook {
         secrets.retain(|secret| !secret.is_empty());
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         secrets.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+    }
+}
+
+async fn send_patiently(client: &Client, request: &Request) -> Result<Response, RequestError> {
+    let mut retries = Retries::new(&RETRY);
+    loop {
+        let response = client.send(request).await?;
+        match Setback::of_response(response.status.as_u16(), &response.headers) {
+            Some(setback @ Setback::RetryAfter(_)) if retries.again(setback).await => {}
+            _ => return Ok(response),
+        }
     }
 }
 
@@ -300,6 +327,7 @@ pub(super) mod tests {
             part: "disk".into(),
             key: "/".into(),
             message: message.into(),
+            since_s: 0,
         };
 
         let result = Webhook::new(&url, Some(format)).and_then(|webhook| webhook.send(&alert, "a"));
@@ -346,6 +374,16 @@ pub(super) mod tests {
     fn an_unknown_check_is_a_failure_despite_its_status() {
         let (result, _) = send(Format::Json, "full", &[("200 OK", "OK (not found)")]);
         assert!(format!("{:#}", result.expect_err("a refusal")).contains("no check"));
+    }
+
+    #[test]
+    fn only_a_short_retry_after_is_waited_for() {
+        let (result, _) =
+            send(Format::Slack, "full", &[("429 X\r\nretry-after: 0", ""), ("200 X", "")]);
+        result.expect("delivered");
+
+        let (result, _) = send(Format::Slack, "full", &[("429 X\r\nretry-after: 60", "")]);
+        assert!(result.expect_err("a refusal").is::<Throttled>());
     }
 
     #[test]
