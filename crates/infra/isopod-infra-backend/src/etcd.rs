@@ -1,10 +1,14 @@
 //! The `etcdv3` backend, for etcd and `isopod store`. A workspace is one key below a prefix.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use isopod_etcd_client::proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use isopod_etcd_client::proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
 };
-use isopod_etcd_client::{Client, Options, TlsOptions};
+use isopod_etcd_client::{Client, Error, Options, TlsOptions};
+use isopod_http::{Retries, RetryPolicy, Setback};
+use tonic::Code;
 
 use crate::settings::Settings;
 use crate::{BackendError, LockInfo, Storage, tls};
@@ -20,6 +24,7 @@ struct Etcd {
     endpoints: Vec<String>,
     prefix: String,
     locking: bool,
+    has_answered: AtomicBool,
 }
 
 /// Validates the backend's settings, and connects to the cluster.
@@ -57,7 +62,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendE
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let client = runtime.block_on(Client::connect(options))?;
-    Ok(Box::new(Etcd { client, runtime, endpoints, prefix, locking }))
+    Ok(Box::new(Etcd { client, runtime, endpoints, prefix, locking, has_answered: false.into() }))
 }
 
 impl Etcd {
@@ -65,19 +70,41 @@ impl Etcd {
         format!("{}{workspace}{suffix}", self.prefix).into_bytes()
     }
 
+    /// Makes a call, and again after a failure that may pass. It must be safe to repeat.
+    fn call<T>(&self, call: impl AsyncFn(&Client) -> Result<T, Error>) -> Result<T, BackendError> {
+        let mut retries = Retries::new(&RetryPolicy::USUAL);
+        loop {
+            let result = self.runtime.block_on(call(&self.client));
+            let has_answered = self.has_answered.fetch_or(result.is_ok(), Ordering::Relaxed);
+            let Err(error) = &result else { return Ok(result?) };
+
+            // gRPC reports a broken connection with any of these codes.
+            let is_transient = matches!(
+                error.code(),
+                Some(Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal)
+            );
+            let setback = if has_answered { Setback::Failure } else { Setback::Unreached };
+            match retries.next_wait(setback).filter(|_| is_transient) {
+                Some(wait) => std::thread::sleep(wait),
+                None => return Ok(result?),
+            }
+        }
+    }
+
     fn value(&self, key: Vec<u8>) -> Result<Option<Vec<u8>>, BackendError> {
         let request = RangeRequest { key: key.into(), ..Default::default() };
-        let mut response = self.runtime.block_on(self.client.range(request))?;
+        let mut response = self.call(async |client| client.range(request.clone()).await)?;
         Ok(response.kvs.pop().map(|pair| pair.value.to_vec()))
     }
 
-    fn remove(&self, key: Vec<u8>) -> Result<(), BackendError> {
-        let request = DeleteRangeRequest { key: key.into(), ..Default::default() };
-        self.runtime.block_on(self.client.delete_range(request))?;
-        Ok(())
+    /// Runs an operation in one transaction with its condition. Returns whether that held.
+    fn run_if(&self, condition: Compare, then: request_op::Request) -> Result<bool, BackendError> {
+        let success = vec![RequestOp { request: Some(then) }];
+        let request = TxnRequest { compare: vec![condition], success, failure: Vec::new() };
+        Ok(self.call(async |client| client.txn(request.clone()).await)?.succeeded)
     }
 
-    /// Creates a key in one transaction, unless it exists. Returns whether it was created.
+    /// Creates a key, unless it exists. Returns whether it was created.
     fn create(&self, key: &[u8], value: Vec<u8>) -> Result<bool, BackendError> {
         // A key that does not exist has the creation revision 0.
         let is_absent = Compare {
@@ -88,11 +115,19 @@ impl Etcd {
         };
         let put =
             PutRequest { key: key.to_vec().into(), value: value.into(), ..Default::default() };
-        let put = RequestOp { request: Some(request_op::Request::RequestPut(put)) };
+        self.run_if(is_absent, request_op::Request::RequestPut(put))
+    }
 
-        let request =
-            TxnRequest { compare: vec![is_absent], success: vec![put], failure: Vec::new() };
-        Ok(self.runtime.block_on(self.client.txn(request))?.succeeded)
+    /// Removes a key if it has this value. A repeated request may meet the lock of the next run.
+    fn remove_if(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), BackendError> {
+        let is_unchanged = Compare {
+            key: key.clone().into(),
+            target: CompareTarget::Value.into(),
+            target_union: Some(TargetUnion::Value(value.into())),
+            ..Default::default()
+        };
+        let delete = DeleteRangeRequest { key: key.into(), ..Default::default() };
+        self.run_if(is_unchanged, request_op::Request::RequestDeleteRange(delete)).map(drop)
     }
 }
 
@@ -111,12 +146,13 @@ impl Storage for Etcd {
             value: bytes.to_vec().into(),
             ..Default::default()
         };
-        self.runtime.block_on(self.client.put(request))?;
-        Ok(())
+        self.call(async |client| client.put(request.clone()).await).map(drop)
     }
 
     fn delete(&self, workspace: &str) -> Result<(), BackendError> {
-        self.remove(self.key(workspace, ""))
+        let request =
+            DeleteRangeRequest { key: self.key(workspace, "").into(), ..Default::default() };
+        self.call(async |client| client.delete_range(request.clone()).await).map(drop)
     }
 
     fn workspaces(&self) -> Result<Vec<String>, BackendError> {
@@ -127,7 +163,7 @@ impl Storage for Etcd {
             keys_only: true,
             ..Default::default()
         };
-        let keys = self.runtime.block_on(self.client.range(request))?.kvs;
+        let keys = self.call(async |client| client.range(request.clone()).await)?.kvs;
 
         // A name with a slash belongs to a longer prefix.
         Ok(keys
@@ -150,7 +186,7 @@ impl Storage for Etcd {
 
         // If the holder has released the lock meanwhile, its details are empty.
         let holder = self.value(key)?.unwrap_or_default();
-        Ok(Some(LockInfo::parse(&holder)))
+        Ok(LockInfo::parse(&holder).unless_same(info))
     }
 
     fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
@@ -159,6 +195,6 @@ impl Storage for Etcd {
         let Some(holder) = holder.filter(|_| self.locking) else { return Ok(()) };
 
         info.check_holder(&LockInfo::parse(&holder))?;
-        self.remove(key)
+        self.remove_if(key, holder)
     }
 }

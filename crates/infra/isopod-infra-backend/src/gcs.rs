@@ -174,7 +174,7 @@ impl Storage for Gcs {
 
     fn delete(&self, workspace: &str) -> Result<(), BackendError> {
         self.send("DELETE", &format!("/{}", self.name(workspace, STATE_SUFFIX)), &[], &[])?
-            .success()?;
+            .optional()?;
         Ok(())
     }
 

@@ -206,7 +206,11 @@ impl Storage for Kubernetes {
         encoder.write_all(bytes)?;
         let mut secret = self.fetch(&self.secrets, &self.name(workspace))?.unwrap_or_else(|| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"annotations": {"encoding": "gzip"}}}));
         secret["data"]["tfstate"] = BASE64.encode(encoder.finish()?).into();
-        self.store(&self.secrets, &self.name(workspace), workspace, secret)?.success()?;
+        let answer = self.store(&self.secrets, &self.name(workspace), workspace, secret)?;
+        // A request that is repeated after a lost answer conflicts with its own first attempt.
+        if answer.status != 409 || self.get(workspace)?.as_deref() != Some(bytes) {
+            answer.success()?;
+        }
         Ok(())
     }
 
@@ -266,7 +270,15 @@ impl Storage for Kubernetes {
         lease["metadata"]["annotations"]
             .as_object_mut()
             .and_then(|annotations| annotations.remove(LOCK_ANNOTATION));
-        self.store(&self.leases, &name, workspace, lease)?.success()?;
+        let answer = self.store(&self.leases, &name, workspace, lease)?;
+        // A request that is repeated after a lost answer conflicts with its own first attempt.
+        if answer.status == 409 {
+            let current = self.fetch(&self.leases, &name)?.as_ref().and_then(holder);
+            if current.is_none_or(|holder| holder.id != info.id) {
+                return Ok(());
+            }
+        }
+        answer.success()?;
         Ok(())
     }
 }

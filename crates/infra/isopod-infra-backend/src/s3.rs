@@ -213,9 +213,6 @@ impl S3 {
     }
 
     fn file_holder(&self, workspace: &str) -> Result<Option<LockInfo>, BackendError> {
-        if !self.use_lockfile {
-            return Ok(None);
-        }
         Ok(self.get_object(&self.lock_key(workspace))?.map(|body| LockInfo::parse(&body)))
     }
 
@@ -247,6 +244,40 @@ impl S3 {
         match self.dynamodb("PutItem", request) {
             Ok(_) => Ok(None),
             Err(failure) => Ok(self.table_holder(workspace)?.ok_or(failure)?.unless_same(info)),
+        }
+    }
+
+    /// Deletes the lock only as it was read. If the answer is lost, the repeated request may meet the
+    /// lock of the next run.
+    fn unlock_file(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
+        let key = self.lock_key(workspace);
+        let answer = self.request("GET", &key, &self.customer_key_headers, &[])?;
+        let if_unchanged = answer.header("etag").map(|tag| ("if-match", tag.to_owned()));
+        let Some(record) = answer.optional()? else { return Ok(()) };
+        info.check_holder(&LockInfo::parse(&record))?;
+
+        let deleted = self.request("DELETE", &key, if_unchanged.as_slice(), &[])?.success();
+        if deleted.is_ok() || self.get_object(&key)? != Some(record) {
+            return Ok(());
+        }
+        // Not every server with this API takes the condition.
+        self.delete_object(&key)
+    }
+
+    /// Like [`Self::unlock_file`], in DynamoDB.
+    fn unlock_table(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
+        let name = self.item_name(workspace, "");
+        let Some(record) = self.get_item(&name, "Info")? else { return Ok(()) };
+        info.check_holder(&LockInfo::parse(record.as_bytes()))?;
+
+        let request = json!({
+            "Key": {"LockID": {"S": name}},
+            "ConditionExpression": "Info = :info",
+            "ExpressionAttributeValues": {":info": {"S": record}},
+        });
+        match self.dynamodb("DeleteItem", request) {
+            Err(failure) if self.get_item(&name, "Info")? == Some(record) => Err(failure),
+            _ => Ok(()),
         }
     }
 }
@@ -333,13 +364,8 @@ impl Storage for S3 {
     }
 
     fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
-        if let Some(holder) = self.table_holder(workspace)? {
-            info.check_holder(&holder)?;
-            self.delete_item(&self.item_name(workspace, ""))?;
-        }
-        let Some(holder) = self.file_holder(workspace)? else { return Ok(()) };
-        info.check_holder(&holder)?;
-        self.delete_object(&self.lock_key(workspace))
+        self.unlock_table(workspace, info)?;
+        if self.use_lockfile { self.unlock_file(workspace, info) } else { Ok(()) }
     }
 
     /// Earlier releases took an empty prefix for the default one. The object is not adopted,

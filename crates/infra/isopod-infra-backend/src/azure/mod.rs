@@ -125,10 +125,8 @@ impl Azure {
         self.container.send("PUT", blob, &[("comp", "lease")], request, &[])
     }
 
-    fn release(&self, blob: &str, lease: &str) -> Result<(), BackendError> {
-        let request = headers([("x-ms-lease-action", "release"), (LEASE_ID, lease)]);
-        self.change_lease(blob, request)?.success()?;
-        Ok(())
+    fn release(&self, blob: &str, lease: &str) -> Result<Answer, BackendError> {
+        self.change_lease(blob, headers([("x-ms-lease-action", "release"), (LEASE_ID, lease)]))
     }
 
     /// Notes the holder in the metadata of a blob that it has leased.
@@ -226,14 +224,19 @@ impl Storage for Azure {
 
     fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
         let blob = self.blob(workspace);
-        lock(&self.lease).take();
+        let is_own = lock(&self.lease).take().is_some();
         let mut metadata = self.metadata(&blob)?.unwrap_or_default();
         if let Some(holder) = holder(&metadata) {
             info.check_holder(&holder)?;
             metadata.remove(LOCK_METADATA);
             self.set_metadata(&blob, metadata, &info.id)?;
         }
-        self.release(&blob, &info.id)
+        let answer = self.release(&blob, &info.id)?;
+        // A request that is repeated after a lost answer finds the lease gone.
+        if !(is_own && answer.status == 409) {
+            answer.success()?;
+        }
+        Ok(())
     }
 
     fn location(&self, workspace: &str) -> Option<String> {

@@ -162,6 +162,12 @@ where
     let config = config(options);
     let login = timeout(options.connect_timeout, config.connect_raw(socket, tls));
     let (client, driver) = login.await.map_err(io::Error::from)?.map_err(|error| {
+        let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+        let cut = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
+        if error.is_closed() || cause.is_some_and(|it| cut.contains(&it.kind())) {
+            return QueryError::from(error).into();
+        }
+
         // A refused handshake has an `io::Error` as its source, and a server without TLS only a text.
         let is_plain =
             error.source().is_some_and(|it| !it.is::<io::Error>() && !it.is::<DbError>());

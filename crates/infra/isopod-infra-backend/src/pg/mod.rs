@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use isopod_base::{Digest, lock};
+use isopod_http::{Retries, RetryPolicy, Setback};
 
 use self::connection::Connection;
 use self::connection::Parameter::{Bigint, Text};
@@ -102,6 +103,13 @@ fn digest(state: Option<&str>) -> Option<Digest> {
     state.map(|text| Digest::sha256(text.as_bytes()))
 }
 
+fn is_lost_connection(error: &BackendError) -> bool {
+    match error {
+        BackendError::Connect { cause, .. } => is_lost_connection(cause),
+        error => matches!(error, BackendError::Query(QueryError::Connection(_))),
+    }
+}
+
 fn try_lock(connection: &Connection, key: i64) -> Result<bool, QueryError> {
     Ok(connection.value("SELECT pg_try_advisory_lock($1)", &[Bigint(key)])? == Some(true))
 }
@@ -127,17 +135,33 @@ fn holder(connection: &Connection, key: i64) -> Result<LockInfo, QueryError> {
 }
 
 impl Postgres {
-    /// Runs `step`, and once more on a new connection if the old one is lost.
+    /// Runs `step`, and again on a new connection if the old one is lost.
     fn run<T>(
         &self,
         session: &mut Session,
         step: impl Fn(&Connection) -> Result<T, QueryError>,
     ) -> Result<T, BackendError> {
+        let mut retries = Retries::new(&RetryPolicy::USUAL);
+        loop {
+            let error = match self.run_once(session, &step) {
+                Err(error) if is_lost_connection(&error) => error,
+                // A server that has answered before is restarting.
+                Err(error @ BackendError::Connect { .. }) if session.is_prepared => error,
+                outcome => return outcome,
+            };
+            session.connection = None;
+            let setback = if session.is_prepared { Setback::Failure } else { Setback::Unreached };
+            std::thread::sleep(retries.next_wait(setback).ok_or(error)?);
+        }
+    }
+
+    fn run_once<T>(
+        &self,
+        session: &mut Session,
+        step: impl Fn(&Connection) -> Result<T, QueryError>,
+    ) -> Result<T, BackendError> {
         if let Some(connection) = &session.connection {
-            match step(connection) {
-                Err(QueryError::Connection(_)) => session.connection = None,
-                outcome => return Ok(outcome?),
-            }
+            return Ok(step(connection)?);
         }
 
         let connection = Connection::open(&self.options)?;

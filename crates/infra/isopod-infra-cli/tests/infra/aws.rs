@@ -58,7 +58,7 @@ const CREDENTIALS: &str = "[stored]\naws_access_key_id = stored\naws_secret_acce
 
 /// Issued keys are named after their origin, such as `CALLER>ROLE`.
 #[derive(Default)]
-struct Services {
+pub(crate) struct Services {
     objects: BTreeMap<String, Vec<u8>>,
     items: BTreeMap<String, Json>,
     /// The key that signed the last request to S3.
@@ -134,7 +134,13 @@ impl Services {
             "GenerateDataKey" => json!({"Plaintext": KEY, "CiphertextBlob": "YmxvYg=="}),
             "Decrypt" if body["CiphertextBlob"] == "YmxvYg==" => json!({"Plaintext": KEY}),
             "GetItem" => json!({"Item": self.items.get(&id("Key"))}),
-            "DeleteItem" => json!({"Attributes": self.items.remove(&id("Key"))}),
+            "DeleteItem"
+                if body["ConditionExpression"].is_null()
+                    || self.items.get(&id("Key")).map(|item| &item["Info"])
+                        == Some(&body["ExpressionAttributeValues"][":info"]) =>
+            {
+                json!({"Attributes": self.items.remove(&id("Key"))})
+            }
             "PutItem"
                 if body["ConditionExpression"].is_null()
                     || !self.items.contains_key(&id("Item")) =>
@@ -160,6 +166,11 @@ impl Services {
             ("GET", Some(object)) => (200, String::from_utf8_lossy(object).into()),
             ("GET", None) => (404, String::new()),
             ("PUT", Some(_)) if request.header("if-none-match") == "*" => (412, String::new()),
+            ("DELETE", Some(object))
+                if !["", &etag(object)].contains(&request.header("if-match")) =>
+            {
+                (412, String::new())
+            }
             ("PUT", _) => {
                 self.objects.insert(key, request.body);
                 (200, String::new())
@@ -172,6 +183,21 @@ impl Services {
     }
 }
 
+fn etag(content: &[u8]) -> String {
+    format!("\"{}\"", isopod_base::Digest::sha256(content).short())
+}
+
+/// Starts the mock, and returns its URL.
+pub(crate) fn serve() -> (String, Arc<Mutex<Services>>) {
+    let services = Arc::new(Mutex::new(Services::default()));
+    let shared = services.clone();
+    let url = serve_requests(move |request| {
+        let (status, body) = shared.lock().unwrap().answer(request);
+        (status, body.into())
+    });
+    (url, services)
+}
+
 struct Cloud {
     url: String,
     services: Arc<Mutex<Services>>,
@@ -181,12 +207,7 @@ struct Cloud {
 impl Cloud {
     fn start() -> Option<Self> {
         let network = enter_private_network("aws")?;
-        let services = Arc::new(Mutex::new(Services::default()));
-        let shared = services.clone();
-        let url = serve_requests(move |request| {
-            let (status, body) = shared.lock().unwrap().answer(request);
-            (status, body.into())
-        });
+        let (url, services) = serve();
         Some(Self { url, services, _network: network })
     }
 
@@ -462,4 +483,44 @@ fn a_request_is_signed_again_by_the_clock_of_a_server_that_refuses_it() {
          access_key = \"a\"\nsecret_key = \"x\"\nendpoints = {{ s3 = \"{url}\" }}\n}}\n}}\n"
     ));
     project.ok("init");
+}
+
+#[test]
+fn a_repeated_unlock_leaves_the_lock_of_the_next_run() {
+    const NEXT: &str = r#"{"ID": "next"}"#;
+    let Some(cloud) = Cloud::start() else { return };
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let services = cloud.services.clone();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let request = Request::read(BufReader::new(&stream)).unwrap();
+            let deletes_file = request.method == "DELETE";
+            let deletes_item = request.header("x-amz-target").ends_with("DeleteItem");
+            let mut services = services.lock().unwrap();
+            let (status, body) = services.answer(request);
+
+            // The next run takes each lock as soon as it is free, and the answer is lost.
+            if deletes_file && !services.objects.contains_key("app.tflock") {
+                services.objects.insert("app.tflock".into(), NEXT.into());
+            } else if deletes_item && services.items.is_empty() {
+                services.items.insert("states/app".into(), json!({"Info": {"S": NEXT}}));
+            } else {
+                let (tag, length) = (etag(body.as_bytes()), body.len());
+                let headers =
+                    format!("etag: {tag}\r\ncontent-length: {length}\r\nconnection: close");
+                write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}").unwrap();
+            }
+        }
+    });
+
+    let project = cloud.project("use_lockfile = true\ndynamodb_table = \"locks\"");
+    project.write("main.tf", project.read("main.tf").replace("max_retries = 0", "max_retries = 1"));
+    cloud.ok(&project, "init");
+    let output = cloud.run(&project, "plan", &[KEYS[0], KEYS[1], ("AWS_ENDPOINT_URL", &url)]);
+    assert_eq!(output.code, 0, "{}", output.stderr);
+
+    let services = cloud.services.lock().unwrap();
+    assert_eq!(services.objects["app.tflock"], NEXT.as_bytes());
+    assert_eq!(services.items["states/app"]["Info"]["S"], NEXT);
 }

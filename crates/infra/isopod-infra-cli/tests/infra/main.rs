@@ -15,6 +15,7 @@ mod flags;
 mod gcs;
 mod installing;
 mod kept;
+mod link;
 mod newest;
 mod peers;
 mod pipelines;

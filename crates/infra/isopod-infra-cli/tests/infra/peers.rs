@@ -3,7 +3,7 @@
 
 mod aws;
 mod backends;
-mod servers;
+pub(crate) mod servers;
 mod wrappers;
 
 use isopod_testkit::{NetworkSandbox, is_root, isopod, peer, skip};

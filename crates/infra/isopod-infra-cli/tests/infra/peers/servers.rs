@@ -1,5 +1,6 @@
 //! The servers behind the backends. Each moves the calling test into a network of its own.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use crate::tls::Authority;
 const AZURE_HOST: &str = "account.blob.core.windows.net";
 const AZURE_KEY: &[u8] = b"a key that only this test knows";
 
-pub(super) struct Server {
+pub(crate) struct Server {
     /// The contents of the `terraform` block.
     pub settings: String,
     pub variables: Vec<(&'static str, String)>,
@@ -36,7 +37,7 @@ fn required(name: &str) -> Option<PathBuf> {
     program
 }
 
-pub(super) fn tofu() -> Option<Tool> {
+pub(crate) fn tofu() -> Option<Tool> {
     required("tofu").map(Tool::TofuInThisNetwork)
 }
 
@@ -54,7 +55,7 @@ impl Server {
         })
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.files.path(name)
     }
 
@@ -100,19 +101,19 @@ impl Server {
         Some(())
     }
 
-    pub(super) fn psql(&self, statement: &str) -> bool {
+    pub(crate) fn psql(&self, statement: &str) -> bool {
         let mut command = self.command("psql", "--username postgres --host");
         command.arg(self.path("")).args(["--command", statement]);
         Project::output(command).code == 0
     }
 
-    pub(super) fn azure(&self, method: &str, target: &str) -> String {
+    pub(crate) fn azure(&self, method: &str, target: &str) -> String {
         let url = format!("https://{AZURE_HOST}/{target}&{}", account_sas());
         self.curl(&["--connect-to", "::127.0.0.1:10000", "--request", method, &url]).unwrap()
     }
 }
 
-pub(super) fn local() -> Option<Server> {
+pub(crate) fn local() -> Option<Server> {
     let mut server = Server::new("local", "")?;
     let directory = server.path("").display().to_string();
     server.settings = format!(
@@ -123,22 +124,23 @@ pub(super) fn local() -> Option<Server> {
 }
 
 /// A mock: the protocol has no server of its own.
-pub(super) fn http() -> Option<Server> {
+pub(crate) fn http() -> Option<Server> {
     let mut server = Server::new("http", "")?;
-    let mut state = Vec::new();
-    let mut holder: Option<Vec<u8>> = None;
+    // The state and the holder of its lock, by path.
+    let mut states = BTreeMap::<String, (Vec<u8>, Option<Vec<u8>>)>::new();
     let id =
         |record: &[u8]| serde_json::from_slice::<Json>(record).unwrap_or_default()["ID"].take();
-    let url = serve(move |method, _, body| {
-        match (method, &holder) {
+    let url = serve(move |method, target, body| {
+        let (state, holder) = states.entry(target.split('?').next().unwrap().into()).or_default();
+        match (method, &*holder) {
             ("GET", _) => return (200, state.clone()),
             ("LOCK", Some(other)) => return (423, other.clone()),
-            ("LOCK", None) => holder = Some(body),
+            ("LOCK", None) => *holder = Some(body),
             ("UNLOCK", Some(other)) if !id(&body).is_null() && id(other) != id(&body) => {
                 return (409, other.clone());
             }
-            ("UNLOCK", _) => holder = None,
-            _ => state = body,
+            ("UNLOCK", _) => *holder = None,
+            _ => *state = body,
         }
         (200, Vec::new())
     });
@@ -149,7 +151,7 @@ pub(super) fn http() -> Option<Server> {
 }
 
 /// moto, which emulates S3, DynamoDB and KMS.
-pub(super) fn s3(locking: &str, is_encrypted: bool) -> Option<Server> {
+pub(crate) fn s3(locking: &str, is_encrypted: bool) -> Option<Server> {
     const ENDPOINT: &str = "http://127.0.0.1:5000";
     let arguments = format!(
         "bucket = \"states\"\nkey = \"app/state\"\nuse_path_style = true\n{locking}\n\
@@ -196,8 +198,22 @@ pub(super) fn s3(locking: &str, is_encrypted: bool) -> Option<Server> {
     Some(server)
 }
 
+/// A mock, with both kinds of lock.
+pub(crate) fn s3_mock() -> Option<Server> {
+    let arguments =
+        "bucket = \"states\"\nkey = \"app\"\nuse_lockfile = true\ndynamodb_table = \"locks\"";
+    let mut server = Server::new("s3", arguments)?;
+    server.variables = vec![
+        ("AWS_ENDPOINT_URL", crate::aws::serve().0),
+        ("AWS_REGION", "us-east-1".into()),
+        ("AWS_ACCESS_KEY_ID", "test".into()),
+        ("AWS_SECRET_ACCESS_KEY", "test".into()),
+    ];
+    Some(server)
+}
+
 /// The emulator ignores preconditions, so it cannot hold a lock.
-pub(super) fn gcs_emulator() -> Option<Server> {
+pub(crate) fn gcs_emulator() -> Option<Server> {
     let mut server = Server::new("gcs", "bucket = \"states\"\nprefix = \"app\"")?;
     let arguments =
         "start --host 127.0.0.1 --port 9023 --in-memory --default-bucket states --quiet";
@@ -208,7 +224,7 @@ pub(super) fn gcs_emulator() -> Option<Server> {
 }
 
 /// A mock, which knows only the requests that isopod makes.
-pub(super) fn gcs_mock() -> Option<Server> {
+pub(crate) fn gcs_mock() -> Option<Server> {
     let mut server = Server::new("gcs", "bucket = \"states\"\nprefix = \"app\"")?;
     server.variables = vec![("STORAGE_EMULATOR_HOST", crate::gcs::start().0)];
     server.is_known_to_opentofu = false;
@@ -216,7 +232,7 @@ pub(super) fn gcs_mock() -> Option<Server> {
 }
 
 /// Azurite. The backend has no setting for its address, so a proxy leads there.
-pub(super) fn azurite() -> Option<Server> {
+pub(crate) fn azurite() -> Option<Server> {
     let arguments = "storage_account_name = \"account\"\ncontainer_name = \"states\"\n\
         key = \"a b/app.tfstate\"";
     let mut server = Server::new("azurerm", arguments)?;
@@ -237,7 +253,7 @@ pub(super) fn azurite() -> Option<Server> {
 }
 
 /// Returns a shared access signature that allows everything in the account.
-pub(super) fn account_sas() -> String {
+pub(crate) fn account_sas() -> String {
     let signed = "account\nrwdlac\nb\nsco\n\n2999-01-01\n\n\n2019-12-12\n";
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, AZURE_KEY), signed.as_bytes());
     let signature = BASE64.encode(signature).replace('+', "%2B").replace('=', "%3D");
@@ -267,7 +283,7 @@ fn tunnel_to(address: &'static str) -> String {
     url
 }
 
-pub(super) fn consul(arguments: &str) -> Option<Server> {
+pub(crate) fn consul(arguments: &str) -> Option<Server> {
     let mut server = Server::new("consul", &format!("path = \"team/a b\"\n{arguments}"))?;
     let command = server.command(required("consul")?, "agent -dev -log-level=warn");
     // A session needs the node's health check.
@@ -277,7 +293,7 @@ pub(super) fn consul(arguments: &str) -> Option<Server> {
     Some(server)
 }
 
-pub(super) fn postgres() -> Option<Server> {
+pub(crate) fn postgres() -> Option<Server> {
     let mut server = Server::new("pg", "schema_name = \"Our \\\"states\\\"\"")?;
     required("psql")?;
     let versions = std::fs::read_dir("/usr/lib/postgresql").unwrap();
@@ -312,20 +328,20 @@ pub(super) fn postgres() -> Option<Server> {
         CREATE USER by_md5 SUPERUSER PASSWORD 'p@ss w:rd'";
     server.start(command, |server| server.psql(roles));
 
-    let url = "postgres://by_scram:p%40ss%20w%3Ard@127.0.0.1/postgres";
+    let url = "postgres://by_scram:p%40ss%20w%3Ard@127.0.0.1:5432/postgres";
     server.variables = vec![("PG_CONN_STR", url.into())];
     server.lock_outlives_process = false;
     Some(server)
 }
 
-pub(super) fn etcd() -> Option<Server> {
+pub(crate) fn etcd() -> Option<Server> {
     let mut server = Server::new("etcdv3", "endpoints = [\"127.0.0.1:2379\"]\nprefix = \"app/\"")?;
     server.start_etcd()?;
     server.is_known_to_opentofu = false;
     Some(server)
 }
 
-pub(super) fn kubernetes() -> Option<Server> {
+pub(crate) fn kubernetes() -> Option<Server> {
     let mut server = Server::new("kubernetes", "")?;
     let kubeconfig = json!({
         "apiVersion": "v1", "kind": "Config", "current-context": "test",
