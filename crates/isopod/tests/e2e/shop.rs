@@ -64,6 +64,16 @@ pub(super) mod long {
     }
 
     #[test]
+    fn the_task_guides_work_on_debian_13_with_sudo_rs_firewalld_and_a_small_mtu() {
+        follow_guides_on_rented_host("firewalld");
+    }
+
+    #[test]
+    fn the_task_guides_work_on_debian_13_with_only_ipv6() {
+        follow_guides_on_rented_host("ipv6");
+    }
+
+    #[test]
     fn the_task_guides_work_on_three_machines_of_the_host_os() {
         if let Some(reason) = Debian::missing_prerequisite() {
             return skip("shop", &reason);
@@ -93,9 +103,21 @@ pub(super) mod long {
         }
     }
 
+    fn follow_guides_on_rented_host(kind: &str) {
+        if let Some(reason) = Debian::missing_prerequisite() {
+            return skip("shop", &reason);
+        }
+        let Some(mut script) = guides("guides-on-rented-hosts.sh") else { return };
+        // systemd-resolved recommends the two modules for the C library's resolver.
+        let packages = "firewalld libnss-myhostname libnss-resolve sudo sudo-rs systemd-resolved";
+        let image = Debian::image("trixie", &Vec::from_iter(packages.split(' ')));
+        finish(script.arg(image.expect("a disk image")).arg(kind));
+    }
+
     /// Returns a script that follows the guides, unless the test is skipped.
     fn guides(script: &str) -> Option<Command> {
         let programs = [
+            "dnsmasq",
             "docker-registry",
             "git",
             "mmdebstrap",

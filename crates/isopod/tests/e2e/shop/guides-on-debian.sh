@@ -14,6 +14,9 @@ on() {
     esac
 }
 
+# host_arguments HOST: prints the kernel's arguments that set up its network.
+host_arguments() { echo "ip=$(address "$1")::192.0.2.254:24::eth0:off"; }
+
 # boot HOST: starts a virtual machine that takes over the host's name and address.
 boot() {
     local address arguments
@@ -25,7 +28,7 @@ boot() {
     arguments+=" norandmaps cryptomgr.notests systemd.default_timeout_start_sec=900 systemd.service_watchdogs=0"
     # AppArmor stays on. Its unit would take minutes to compile the profiles of desktop programs.
     arguments+=" systemd.mask=apparmor.service systemd.getty_auto=0 systemd.ssh_auto=0"
-    arguments+=" systemd.hostname=$1 net.ifnames=0 ip=$address::192.0.2.254:24::eth0:off"
+    arguments+=" systemd.hostname=$1 net.ifnames=0 $(host_arguments "$1")"
 
     command on "$1" sh -ec 'ip address flush dev eth0; ip link add cable up type bridge; ip tuntap add guest mode tap
         for port in eth0 guest; do ip link set $port up master cable; done'
@@ -35,17 +38,23 @@ boot() {
         -nic "tap,ifname=guest,script=no,downscript=no,model=virtio-net-pci,mac=02:00:00:00:01:0${address##*.}"
 
     printf 'Host %s\nKexAlgorithms curve25519-sha256\nCiphers aes128-ctr\n' "$1" | on laptop tee -a /etc/ssh/ssh_config >/dev/null
-    echo "$address $1" | on laptop tee -a /etc/hosts >/dev/null
+    echo "$(address "$1") $1" | on laptop tee -a /etc/hosts >/dev/null
     patiently on laptop sh -c 'ssh-keyscan -T 60 -t ed25519 "$0" >>known_hosts' "$1"
+}
+
+# configure_server HOST: makes `nas` known, and opens the site's ports.
+configure_server() {
+    on "$1" sh -ec 'echo "$0 nas" >>/etc/hosts
+        ufw allow 22/tcp; ufw allow 80,443/tcp; ufw --force enable' "$(hosts address nas)"
 }
 
 # provide HOST: does what the guides ask of a server beforehand.
 provide() {
     tar -c key known_hosts | on "$1" sh -ec 'cd /root/.ssh; tar -x; mv key id_ed25519
-        printf "127.0.1.1 %s\n%s nas\n" "$(uname -n)" "$0" >>/etc/hosts
+        echo "127.0.1.1 $(uname -n)" >>/etc/hosts
         useradd --create-home me; install -d -o me /home/me/.ssh; install -o me -m 600 authorized_keys /home/me/.ssh
-        echo "me ALL=(ALL) NOPASSWD:ALL" >/etc/sudoers.d/me
-        ufw allow 22/tcp; ufw allow 80,443/tcp; ufw --force enable' "$(hosts address nas)"
+        echo "me ALL=(ALL) NOPASSWD:ALL" >/etc/sudoers.d/me'
+    configure_server "$1"
     # Without lingering, every login would start a user manager.
     on "$1" loginctl enable-linger root me
 }

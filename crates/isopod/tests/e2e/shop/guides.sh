@@ -70,7 +70,7 @@ client() {
 }
 
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
-read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
+read_note() { curl -fsS --cacert root.crt --resolve "$domain:443:$site" "https://$domain/notes/first"; }
 nothing_is_lost() {
     # `client` ends in exec, so it needs a subshell.
     (client check "${check_flags[@]}")
@@ -142,14 +142,15 @@ prepare_nas_and_laptop() {
 
 # The CA resolves every name to `a`. The webhook's receiver prints what it gets.
 start_internet() {
+    local answers=(-defaultIPv4="$(address a)" -defaultIPv6=)
+    [[ $(address a) != *:* ]] || answers=(-defaultIPv4= -defaultIPv6="$(address a)")
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=pebble -keyout pebble.key \
-        -out pebble.crt -addext "subjectAltName=IP:$internet" -addext basicConstraints=CA:FALSE 2>/dev/null
+        -out pebble.crt -addext "subjectAltName=IP:$(hosts address internet),DNS:internet.test" -addext basicConstraints=CA:FALSE 2>/dev/null
     cat >pebble.json <<END
-{"pebble": {"listenAddress": "$internet:14000", "managementListenAddress": "$internet:15000",
+{"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000",
     "certificate": "$work/pebble.crt", "privateKey": "$work/pebble.key", "httpPort": 80, "tlsPort": 443}}
 END
-    hosts service internet pebble-challtestsrv -http01= -https01= -tlsalpn01= -dns01=127.0.0.1:8053 \
-        -defaultIPv4="$(address a)" -defaultIPv6=
+    hosts service internet pebble-challtestsrv -http01= -https01= -tlsalpn01= -dns01=127.0.0.1:8053 "${answers[@]}"
     hosts service internet env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserver 127.0.0.1:8053
     hosts service internet python3 -uc 'import http.server as server
 class Hook(server.BaseHTTPRequestHandler):
@@ -159,7 +160,7 @@ class Hook(server.BaseHTTPRequestHandler):
         self.end_headers()
     do_GET = do_POST
 server.HTTPServer(("", 8000), Hook).serve_forever()'
-    patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$internet:15000/roots/0"
+    patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$(hosts address internet):15000/roots/0"
 }
 
 trust_registry() { on "$1" install -D /dev/stdin "/etc/docker/certs.d/$internet:5000/ca.crt" <pebble.crt; }
@@ -174,7 +175,7 @@ version: 0.1
 log: {level: error, accesslog: {disabled: true}}
 storage: {filesystem: {rootdirectory: /var/lib/registry}}
 auth: {htpasswd: {realm: team, path: users}}
-http: {addr: "$registry", tls: {certificate: pebble.crt, key: pebble.key}}
+http: {addr: ":5000", tls: {certificate: pebble.crt, key: pebble.key}}
 END
     hosts service internet docker-registry serve registry.yaml
     for host in "${servers[@]}" laptop; do trust_registry "$host"; done
@@ -229,16 +230,24 @@ tutorial() {
     on a env -C /srv/shop "$here/follow.py" tutorial
 }
 
-deploy() {
+deploy_first_release() {
     laptop sed -i "s/^DOMAIN=.*/DOMAIN=$domain/" .env
     follow 'database/Describe the database' 'database/Store the password' deploy/Deploy
     laptop curl -fsS -X PUT -d first "https://$domain/orders/1"
     note=$(read_note)
-    without_downtime colleague_deploys a
+}
+
+release_and_roll_back() {
     without_downtime follow 'deploy/Release a change'
     serves | grep '"release": "2"'
     without_downtime follow 'deploy/Roll back' 'deploy/Look inside'
     serves | grep '"release": "1"'
+}
+
+deploy() {
+    deploy_first_release
+    without_downtime colleague_deploys a
+    release_and_roll_back
     with_downtime follow 'database/Change the password'
 }
 
