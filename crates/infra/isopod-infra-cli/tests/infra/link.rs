@@ -46,6 +46,10 @@ fn run(server: Option<Server>, start: StartLink, seeds: Range<u64>) {
         ] {
             let mut command = project.command(arguments);
             command.envs(variables.iter().map(|(name, value)| (name, adapt(value))));
+            // The first apply creates the workspace.
+            if arguments == "init" {
+                command.env_remove("TF_WORKSPACE");
+            }
             let output = Project::output(command);
             assert_eq!(output.code, 0, "{arguments}:\n{}{}", output.stdout, output.stderr);
         }
