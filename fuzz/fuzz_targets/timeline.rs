@@ -3,13 +3,14 @@
 #![no_main]
 
 use isopod_log_archive::{Matches, Pattern, Query, frames};
-use isopod_timeline::{Range, Series};
+use isopod_timeline::{Excerpt, Range};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     for file in [bytes, &frames::encode(bytes)] {
-        let mut series = Series::new("a", Range::by_minute(0, 599));
-        series.add_day(0, file);
-        assert!(series.finish().domains.iter().all(|domain| domain.requests.len() == 10));
+        let mut excerpt = Excerpt::decode(file).unwrap_or_default();
+        excerpt.add_day("a", 0, file);
+        let timeline = excerpt.timeline(Range::by_minute(0, 599));
+        assert!(timeline.domains.iter().all(|domain| domain.requests.len() == 10));
 
         let query = Query {
             pattern: Pattern::literal("a", false).ok(),

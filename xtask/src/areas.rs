@@ -92,6 +92,7 @@ const SERVICES: &[(&str, &[&str])] = &[
         "cluster",
         &[
             "isopod-app",
+            "isopod-app-api",
             "isopod-cgroups",
             "isopod-cli-extension",
             "isopod-client",
@@ -106,6 +107,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-registry",
             "isopod-store",
             "isopod-store-peers",
+            "isopod-timeline",
         ],
     ),
     (

@@ -1,5 +1,9 @@
 //! The questions about an application's past, and their answers. Times are in RFC 3339.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -42,8 +46,21 @@ pub struct Timeline {
     pub volumes: Vec<VolumeSeries>,
     /// The events, the oldest first.
     pub events: Vec<TimelineEvent>,
+    /// The five most frequent kinds of failed requests in each step, the oldest first.
+    pub failed_requests: Vec<FailedRequests>,
     /// A sentence for each thing that the answer lacks.
     pub gaps: Vec<String>,
+}
+
+/// Failed requests of one kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FailedRequests {
+    /// The time of the first, in seconds since 1970.
+    pub time_s: i64,
+    /// Their status, method, domain and path, with `*` for an ID, and any cause that the proxy knows.
+    pub text: String,
+    /// The number that the proxy has logged, which is less than all under heavy traffic.
+    pub count: u64,
 }
 
 /// The responses on one domain.
@@ -55,6 +72,8 @@ pub struct DomainSeries {
     pub requests: Vec<Option<u64>>,
     /// The number of those with a status from 500 on, apart from the maintenance page.
     pub errors: Vec<Option<u64>>,
+    /// The number of those to which the application gave a status from 400 to 499.
+    pub client_errors: Vec<Option<u64>>,
     /// The median time until a response's head, estimated from a histogram.
     pub p50_ms: Vec<Option<f64>>,
     /// The 95th percentile.
@@ -124,8 +143,10 @@ pub enum TimelineEventKind {
     Crash,
     /// The kernel has killed a process for lack of memory.
     OutOfMemory,
-    /// A health check has begun to fail, or has recovered.
+    /// A health check has begun to fail or has recovered, or the disk is full or no longer.
     Health,
+    /// A cluster has lost a node, or has moved a service off it.
+    Failover,
     /// The maintenance page was turned on or off.
     Maintenance,
     /// A backup has ended.
@@ -209,6 +230,8 @@ pub struct Comparison {
     pub symptoms: Vec<String>,
     /// The last release before it, and the events from an hour before it to its end.
     pub events: Vec<TimelineEvent>,
+    /// Its most frequent kinds of failed requests.
+    pub failed_requests: Vec<FailedRequests>,
     /// A sentence for each metric that differs much from the hour before.
     pub shifts: Vec<String>,
     /// The kinds of lines that were not printed before it, with those that look like errors first.
@@ -224,6 +247,23 @@ pub struct NewLine {
     pub first: LogLine,
     /// Their number.
     pub count: u64,
+}
+
+impl Timeline {
+    /// Adds up the failed requests of some times, and returns the ten most frequent kinds.
+    #[must_use]
+    pub fn failed_requests_in(&self, times_s: impl RangeBounds<i64>) -> Vec<FailedRequests> {
+        let mut kinds = BTreeMap::<_, FailedRequests>::new();
+        for step in self.failed_requests.iter().filter(|it| times_s.contains(&it.time_s)) {
+            let sum =
+                kinds.entry(&step.text).or_insert(FailedRequests { count: 0, ..step.clone() });
+            sum.count = sum.count.saturating_add(step.count);
+        }
+        let mut kinds = Vec::from_iter(kinds.into_values());
+        kinds.sort_by_key(|kind| Reverse(kind.count));
+        kinds.truncate(10);
+        kinds
+    }
 }
 
 impl Question for TimelineQuery {

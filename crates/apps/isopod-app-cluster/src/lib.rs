@@ -48,6 +48,7 @@ pub use compose::backups;
 pub use compose::copies::run_migrations;
 pub use compose::pushes::share_pushes;
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
+pub use compose::timeline;
 pub use compose::trash;
 pub use compose::upkeep::run_upkeep;
 pub use compose::{Builder, Built, UpRequest, deploy};

@@ -18,8 +18,9 @@ use isopod_compose_executor::Labeled;
 use isopod_diagnosis::{EXCERPT_SOURCE_LINES, Excerpt};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_operations::simulate::SIMULATED;
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::{CUT_NOTICE, Selection, header};
+use isopod_log_archive::{Selection, header};
 
 use super::Deployed;
 use super::compose::warn;
@@ -31,10 +32,6 @@ const EXCERPT_SOURCE_BYTES: usize = 4 << 20;
 /// The interval at which `--follow` looks for pods that have started.
 const NEW_POD_POLL: Duration = Duration::from_secs(1);
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The end of a running pod's log that a search reads.
-const POD_LINES_MAX: usize = 100_000;
-/// The limit for those lines. The server cuts their end.
-const POD_BYTES_MAX: usize = 16 << 20;
 /// The limit for one answer. A node sends up to 8 MiB for each service.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 /// The time for an answer's body, which may come through a slow tunnel.
@@ -123,109 +120,62 @@ pub async fn print(deployed: &Deployed, request: &LogRequest<'_>) -> Result<()> 
 }
 
 /// Returns the lines of a project's present and removed pods as text for [`isopod_log_archive::parse`],
-/// and a sentence for each part that is missing. The text names the `services` as the project does,
-/// and may have lines after `until`.
+/// and a sentence for each node that did not answer. The nodes apply the period and the `regex`. The text
+/// names the `services` as the project does.
 pub async fn read(
     deployed: &Deployed,
     services: &BTreeSet<String>,
-    since: Option<Timestamp>,
-    until: Option<Timestamp>,
+    [since, until]: [Option<Timestamp>; 2],
+    regex: Option<&str>,
 ) -> Result<(Vec<u8>, Vec<String>)> {
-    let (stored, mut gaps) = read_stored(deployed, since, until).await?;
+    let parameters = query(&[
+        ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
+        ("untilTime", &until.map(Timestamp::rfc3339_nanos).unwrap_or_default()),
+        ("regex", regex.unwrap_or_default()),
+        ("present", "true"),
+    ]);
+    let (stored, gaps) = read_stored(deployed, &parameters).await?;
+
     let names = BTreeMap::from_iter(services.iter().map(|name| (object_name(name), name)));
     let mut text = Vec::new();
-    let mut add = |service: &str, pod: &str, time: Timestamp, is_stderr: bool, line: &[u8]| {
-        let stream = if is_stderr { "stderr" } else { "stdout" };
-        let start = format!("{}{} {stream} ", header(service, pod), time.rfc3339_nanos());
-        text.extend([start.as_bytes(), line, b"\n"].concat());
-    };
     for line in isopod_log_archive::parse(&stored)? {
         let service = names.get(line.service).map_or(line.service, |name| name.as_str());
-        if line.text == CUT_NOTICE.as_bytes() {
-            let time = line.time.rfc3339_nanos();
-            gaps.push(format!("the removed pods of {service} have unread lines until {time}: choose an earlier end"));
-        } else {
-            add(service, line.container, line.time, line.is_stderr, line.text);
-        }
-    }
-
-    let mut pods = deployed.containers().await?;
-    pods.retain(|pod| pod.state != "pending" && !pod.is_one_off());
-    let answers = join_all(pods.iter().map(|pod| read_pod(deployed, &pod.id, since))).await;
-    for (pod, answer) in pods.iter().zip(answers) {
-        let mut log = answer.unwrap_or_else(|error| {
-            gaps.push(format!("the log of {} is missing: {error:#}", pod.id));
-            Vec::new()
-        });
-        if trim_if_cut(&mut log, POD_BYTES_MAX) {
-            gaps.push(format!(
-                "the latest lines of {} were not read: choose a later start",
-                pod.id
-            ));
-        }
-        let lines = Vec::from_iter(log.split(|byte| *byte == b'\n').map(split_time));
-        if lines.len() > POD_LINES_MAX {
-            gaps.push(format!("only the last {POD_LINES_MAX} lines of {} were read", pod.id));
-        }
-        for (time, line) in lines.into_iter().filter_map(|(time, line)| Some((time?, line))) {
-            add(pod.service(), &pod.id, time, false, line);
-        }
+        let stream = if line.is_stderr { "stderr" } else { "stdout" };
+        write!(text, "{}{} {stream} ", header(service, line.container), line.time.rfc3339_nanos())?;
+        text.extend([line.text, b"\n"].concat());
     }
     Ok((text, gaps))
 }
 
-/// Reports whether a log has reached its limit. It then loses its torn line, which a mask might miss.
-fn trim_if_cut(log: &mut Vec<u8>, limit_bytes: usize) -> bool {
-    let is_cut = log.len() >= limit_bytes;
-    if is_cut {
-        let end = log.iter().rposition(|byte| *byte == b'\n').map_or(0, |index| index + 1);
-        log.truncate(end);
-    }
-    is_cut
-}
-
-async fn read_pod(deployed: &Deployed, pod: &str, since: Option<Timestamp>) -> Result<Vec<u8>> {
-    let parameters = query(&[
-        ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
-        ("tailLines", &POD_LINES_MAX.to_string()),
-        ("limitBytes", &POD_BYTES_MAX.to_string()),
-        ("timestamps", "true"),
-    ]);
-    let path = Resource::PODS.path(&Key::new(&deployed.query.namespace, pod));
-    get(deployed, &format!("{path}/log{parameters}")).await
-}
-
-/// Returns the lines of the project's removed pods, and a sentence for each node that did not answer.
-async fn read_stored(
-    deployed: &Deployed,
-    since: Option<Timestamp>,
-    until: Option<Timestamp>,
-) -> Result<(Vec<u8>, Vec<String>)> {
-    let period = query(&[
-        ("sinceTime", &since.map(Timestamp::rfc3339).unwrap_or_default()),
-        ("untilTime", &until.map(Timestamp::rfc3339_nanos).unwrap_or_default()),
-    ]);
-    let route = format!("logArchive/{}/{}", deployed.query.namespace, label_value(&deployed.name));
-    let read = async |node: &str| {
-        get(deployed, &format!("/api/v1/nodes/{node}/proxy/{route}{period}")).await
-    };
-
-    let nodes = deployed.connection.client.list(&Resource::NODES, &Query::default()).await?;
-    let answers = join_all(nodes.iter().map(|node| read(node.name()))).await;
+/// Returns the nodes' answers to a query, and a sentence for each node that gave none.
+async fn read_stored(deployed: &Deployed, parameters: &str) -> Result<(Vec<u8>, Vec<String>)> {
+    let project = label_value(&deployed.name);
+    let route = format!("logArchive/{}/{project}{parameters}", deployed.query.namespace);
     let (mut stored, mut gaps) = (Vec::new(), Vec::new());
-    for (node, answer) in nodes.iter().zip(answers) {
+    for (node, answer) in ask_nodes(&deployed.connection.client, &route).await? {
         match answer {
             Ok(text) => stored.extend(text),
-            Err(error) => gaps.push(format!("the logs on {} are missing: {error:#}", node.name())),
+            Err(error) => gaps.push(format!("the logs on {node} are missing: {error:#}")),
         }
     }
     Ok((stored, gaps))
 }
 
-/// Returns the body of an answer that a node gives.
-async fn get(deployed: &Deployed, path: &str) -> Result<Vec<u8>> {
-    let response =
-        deployed.connection.client.request(Method::GET, path, HeaderMap::new(), Bytes::new());
+/// Returns each node's name, and its answer on a route of its API.
+pub(crate) async fn ask_nodes(
+    client: &Client,
+    route: &str,
+) -> Result<Vec<(String, Result<Vec<u8>>)>> {
+    let real = Query { labels: format!("!{SIMULATED}"), ..Query::default() };
+    let nodes = client.list(&Resource::NODES, &real).await?;
+    let answers = join_all(nodes.iter().map(|node| ask_node(client, node.name(), route))).await;
+    Ok(nodes.iter().map(|node| node.name().to_owned()).zip(answers).collect())
+}
+
+/// Returns the body of a node's answer.
+pub(crate) async fn ask_node(client: &Client, node: &str, route: &str) -> Result<Vec<u8>> {
+    let path = format!("/api/v1/nodes/{node}/proxy/{route}");
+    let response = client.request(Method::GET, &path, HeaderMap::new(), Bytes::new());
     let response = tokio::time::timeout(NODE_TIMEOUT, response).await??;
 
     let mut body = response.into_body();
@@ -241,9 +191,10 @@ async fn get(deployed: &Deployed, path: &str) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Prints the lines of the project's removed pods, which their nodes keep.
+/// Prints the lines that have left the pods' own logs, which their nodes keep.
 async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
-    let (stored, gaps) = read_stored(deployed, range.since, None).await?;
+    let period = query(&[("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default())]);
+    let (stored, gaps) = read_stored(deployed, &period).await?;
     gaps.into_iter().for_each(warn);
 
     let selection = Selection {
@@ -344,17 +295,4 @@ fn split_time(line: &[u8]) -> (Option<Timestamp>, &[u8]) {
         Some((Some(time), &line[blank + 1..]))
     };
     split().unwrap_or((None, line))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_at_its_limit_loses_its_torn_line() {
-        let mut log = b"whole\ntor".to_vec();
-        assert!(!trim_if_cut(&mut log, 10));
-        assert!(trim_if_cut(&mut log, 9));
-        assert_eq!(log, b"whole\n");
-    }
 }

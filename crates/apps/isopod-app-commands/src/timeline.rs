@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result};
 use isopod_app_api::timeline::{
-    Comparison, ComparisonQuery, Timeline, TimelineEvent, TimelineQuery,
+    Comparison, ComparisonQuery, FailedRequests, Timeline, TimelineEvent, TimelineQuery,
 };
 use isopod_base::units::human_size;
 use isopod_command::output::{ellipsis, print_json, sanitize, stdout};
@@ -63,8 +63,13 @@ pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
     }
 
     let rows = (0..timeline.times_s.len()).filter_map(|index| step_row(&timeline, index));
-    print_table("TIME (UTC)\tREQUESTS\tERRORS\tP95\tCPU\tMEMORY\tRESTARTS\tDATA", rows)?;
+    print_table("TIME (UTC)\tREQUESTS\tERRORS\t4XX\tP95\tCPU\tMEMORY\tRESTARTS\tDATA", rows)?;
     writeln!(stdout()).context("write to standard output")?;
+    let failed = timeline.failed_requests_in(..);
+    if !failed.is_empty() {
+        print_table("FIRST (UTC)\tFAILED REQUESTS", failed.iter().map(failure_row))?;
+        writeln!(stdout()).context("write to standard output")?;
+    }
     print_table("TIME (UTC)\tEVENT", timeline.events.iter().map(event_row)).map(|()| 0)
 }
 
@@ -76,7 +81,8 @@ pub fn comparison_query(flags: &Parsed) -> Result<ComparisonQuery> {
 /// Returns the lines in which `explain` shows a comparison. They may have control characters.
 #[must_use]
 pub fn comparison_lines(name: &str, comparison: &Comparison) -> Vec<String> {
-    let Comparison { since_s, until_s, symptoms, events, shifts, new_lines, gaps } = comparison;
+    let Comparison { since_s, until_s, symptoms, events, failed_requests, shifts, new_lines, gaps } =
+        comparison;
     let period = format!("from {} to {} UTC", to_minute(*since_s), to_minute(*until_s));
     let mut lines = vec![match symptoms.is_empty() {
         true => {
@@ -95,6 +101,7 @@ pub fn comparison_lines(name: &str, comparison: &Comparison) -> Vec<String> {
             "Events before and during it:",
             events.iter().map(|it| event_row(it).join("  ")).collect(),
         ),
+        ("Failed requests:", failed_requests.iter().map(|it| failure_row(it).join("  ")).collect()),
         ("Compared with the hour before:", shifts.clone()),
         ("Log lines that were new:", new_lines.collect()),
         ("Not compared:", gaps.clone()),
@@ -106,7 +113,7 @@ pub fn comparison_lines(name: &str, comparison: &Comparison) -> Vec<String> {
 }
 
 /// Returns the sums of a step, unless nothing was measured in it.
-fn step_row(timeline: &Timeline, index: usize) -> Option<[String; 8]> {
+fn step_row(timeline: &Timeline, index: usize) -> Option<[String; 9]> {
     fn sum<T: std::ops::Add<Output = T>>(values: impl Iterator<Item = Option<T>>) -> Option<T> {
         values.flatten().reduce(|sum, value| sum + value)
     }
@@ -117,7 +124,8 @@ fn step_row(timeline: &Timeline, index: usize) -> Option<[String; 8]> {
     let cores = sum(services.clone().map(|it| *it.cpu_cores.get(index)?));
     let cells = [
         number(sum(domains.clone().map(|it| *it.requests.get(index)?))),
-        number(sum(domains.map(|it| *it.errors.get(index)?))),
+        number(sum(domains.clone().map(|it| *it.errors.get(index)?))),
+        number(sum(domains.map(|it| *it.client_errors.get(index)?))),
         slowest_ms.map(|ms| format!("{ms:.0} ms")),
         cores.map(|cores| format!("{:.0}%", cores * 100.0)),
         sum(services.clone().map(|it| *it.memory_bytes.get(index)?)).map(human_size),
@@ -126,10 +134,15 @@ fn step_row(timeline: &Timeline, index: usize) -> Option<[String; 8]> {
     ];
 
     cells.iter().any(Option::is_some).then(|| {
-        let [requests, errors, p95, cpu, memory, restarts, data] =
-            cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        [to_minute(timeline.times_s[index]), requests, errors, p95, cpu, memory, restarts, data]
+        std::array::from_fn(|column| match column {
+            0 => to_minute(timeline.times_s[index]),
+            _ => cells[column - 1].clone().unwrap_or_else(|| "-".to_owned()),
+        })
     })
+}
+
+fn failure_row(failed: &FailedRequests) -> [String; 2] {
+    [to_second(failed.time_s), format!("{} × {}", failed.count, failed.text)]
 }
 
 fn event_row(event: &TimelineEvent) -> [String; 2] {

@@ -19,7 +19,7 @@ use isopod_base::times::Timestamp;
 use isopod_client::Client;
 use isopod_client::api::proxy::ProxyTraffic;
 use isopod_release::Directories;
-use isopod_timeline::{Batch, Sample, Store};
+use isopod_timeline::{Batch, Excerpt, MaintenancePages, Meter, SITE, Sample, Store};
 
 use self::exits::Exits;
 use crate::checkpoints::repeat;
@@ -32,6 +32,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The containers' own files have the lines meanwhile, and a search stores them first.
 const LOGS_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const TIDY_INTERVAL: Duration = Duration::from_secs(3600);
+/// A disk with less free space counts as full.
+const FULL_BYTES: u64 = 4 << 20;
 const RECONNECT_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state between two samples.
@@ -43,13 +45,23 @@ pub(crate) struct Collector {
     batch: Mutex<Batch>,
 }
 
+/// The things that a sample has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    All,
+    /// The use of resources takes a call for each container, for which an answer should not wait.
+    RequestsAndEvents,
+}
+
 #[derive(Default)]
 struct Sampler {
     last: Option<Instant>,
-    meter: usage::Meter,
+    /// The time of the last sample that had the use of resources.
+    measured_at: Option<Instant>,
+    meter: Meter,
     backups: backups::Watch,
-    /// The applications that show the maintenance page. `None` until the proxy has answered.
-    in_maintenance: Option<BTreeSet<String>>,
+    pages: MaintenancePages,
+    is_disk_full: bool,
 }
 
 impl Collector {
@@ -58,8 +70,8 @@ impl Collector {
         let engine = &Directories::engine();
         let store = Store::of(data_root);
         let sample = async || {
-            let result = self.sample(engine, data_root, Duration::ZERO).await;
-            tokio::time::sleep(rest_of_minute()).await;
+            let result = self.sample(engine, data_root, Extent::All).await;
+            tokio::time::sleep(isopod_timeline::rest_of_minute(Timestamp::now())).await;
             result
         };
         let tidy = async || {
@@ -83,40 +95,50 @@ impl Collector {
 
     /// Brings the stored timelines up to the present.
     pub(crate) async fn refresh(&self, engine: &Client, data_root: &Path) -> Result<()> {
-        self.sample(engine, data_root, FRESH).await
+        self.sample(engine, data_root, Extent::RequestsAndEvents).await
     }
 
-    /// Takes and stores a sample, unless the last one is younger than `age_min`.
-    async fn sample(&self, engine: &Client, data_root: &Path, age_min: Duration) -> Result<()> {
+    /// Returns an application's samples that could not be stored yet.
+    pub(crate) fn unstored(&self, name: &str) -> Excerpt {
+        Excerpt::of_batch(&lock(&self.batch), name)
+    }
+
+    /// Takes and stores a sample. One for an answer is left out if the last is fresh.
+    async fn sample(&self, engine: &Client, data_root: &Path, extent: Extent) -> Result<()> {
         let mut sampler = self.sampler.lock().await;
-        let taken = match sampler.last.is_some_and(|last| last.elapsed() < age_min) {
+        let is_fresh = sampler.last.is_some_and(|last| last.elapsed() < FRESH);
+        let taken = match is_fresh && extent != Extent::All {
             true => Ok(Ok(Vec::new())),
             false => {
-                let work = sampler.take(engine, self);
+                let work = sampler.take(engine, self, extent);
                 tokio::time::timeout(SAMPLE_TIMEOUT, work).await
             }
         };
         let backups = sampler.backups.look(data_root, &mut lock(&self.batch));
+        let disk = sampler.look_at_disk(data_root, &mut lock(&self.batch));
 
         // Whatever a failed sample has gathered is stored too.
         Store::of(data_root).append(&mut lock(&self.batch)).context("cannot store the samples")?;
         for application in taken.context("the engine does not answer")?? {
             judge_release(data_root, &application)?;
         }
-        backups
+        backups.and(disk)
     }
 }
 
 impl Sampler {
     /// Adds a sample to the batch. Returns the applications that had failed requests, or are marked for them.
-    async fn take(&mut self, engine: &Client, collector: &Collector) -> Result<Vec<Application>> {
+    async fn take(
+        &mut self,
+        engine: &Client,
+        collector: &Collector,
+        extent: Extent,
+    ) -> Result<Vec<Application>> {
         let span = self.last.replace(Instant::now()).map(|last| last.elapsed()).unwrap_or_default();
-        // The middle of the span lies in the minute that it describes, even if this runs late.
-        let half = span.min(MINUTE).as_nanos().cast_signed() / 2;
-        let time_s = Timestamp::from_nanos(Timestamp::now().nanos() - half).seconds();
+        let time_s = isopod_timeline::middle_of(span, Timestamp::now());
 
         let applications = own_applications(engine).await?;
-        let (events, restarts) = lock(&collector.exits).take();
+        let events = lock(&collector.exits).take(Timestamp::now().seconds());
         if applications.is_empty() {
             return Ok(Vec::new());
         }
@@ -125,18 +147,20 @@ impl Sampler {
             lock(&collector.batch).push_event(&name, event);
         }
 
-        let containers = usage::containers(engine, &applications).await?;
-        let usage = self.meter.read(engine, &containers, span, restarts).await;
-        for ((name, service), usage) in &usage {
-            lock(&collector.batch).push(name, time_s, &Sample::Usage(service, *usage));
+        if extent == Extent::All {
+            let containers = usage::containers(engine, &applications).await?;
+            let readings = usage::readings(engine, &containers).await;
+            let mut restarts = lock(&collector.exits).take_restarts();
+            restarts.retain(|(name, _), _| applications.contains_key(name));
+            let span =
+                self.measured_at.replace(Instant::now()).map(|it| it.elapsed()).unwrap_or_default();
+            let measured_s = isopod_timeline::middle_of(span, Timestamp::now());
+            self.meter.push(&mut lock(&collector.batch), (measured_s, span), readings, restarts);
         }
 
         let mut traffic = engine.proxy().take_traffic().await.context("cannot ask the proxy")?;
         let batch = &mut *lock(&collector.batch);
-        // An application that is down causes no writes.
-        for name in BTreeSet::from_iter(usage.keys().map(|(name, _)| name)) {
-            batch.push(name, time_s, &Sample::Counted);
-        }
+        traffic.failures.retain(|it| applications.contains_key(owner_of(&it.service)));
         traffic.routes.retain(|route| applications.contains_key(owner_of(&route.service)));
         self.add_traffic(&traffic, time_s, batch);
 
@@ -151,46 +175,52 @@ impl Sampler {
 
     fn add_traffic(&mut self, traffic: &ProxyTraffic, time_s: i64, batch: &mut Batch) {
         for route in &traffic.routes {
-            let sample = Sample::Traffic {
-                domain: if route.host.is_empty() { "*" } else { &route.host },
-                errors: route.errors,
-                latencies: route.latencies.clone(),
-            };
-            batch.push(owner_of(&route.service), time_s, &sample);
+            let (name, errors) = (owner_of(&route.service), route.errors);
+            let domain = if route.host.is_empty() { "*" } else { &route.host };
+            let latencies = route.latencies.clone();
+            batch.push(name, time_s, &Sample::Traffic { domain, errors, latencies });
+            batch.push(name, time_s, &Sample::ClientErrors(domain, route.client_errors));
         }
+        let failures = traffic.failures.iter();
+        batch
+            .push_failures(failures.map(|it| (owner_of(&it.service), it.time_s, &*it.description)));
 
-        let present =
-            BTreeSet::from_iter(traffic.in_maintenance.iter().map(|it| owner_of(it).into()));
-        let Some(earlier) = self.in_maintenance.replace(present.clone()) else { return };
-        for name in earlier.symmetric_difference(&present) {
-            let state = if present.contains(name) { "on" } else { "off" };
+        let closed = traffic.in_maintenance.iter().map(|service| owner_of(service).to_owned());
+        self.pages.push(batch, time_s, &closed.collect());
+    }
+
+    /// Adds an event if the disk has become full, or has space again. A program may not be able to log that.
+    fn look_at_disk(&mut self, data_root: &Path, batch: &mut Batch) -> Result<()> {
+        let disk = rustix::fs::statvfs(data_root).context("cannot examine the disk")?;
+        // A tmpfs without a limit reports no blocks, and Btrfs no inodes.
+        let is_full = disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES
+            || disk.f_files > 0 && disk.f_favail == 0;
+        if std::mem::replace(&mut self.is_disk_full, is_full) != is_full {
+            let state = if is_full { "is full" } else { "has space again" };
             let event = TimelineEvent {
-                time_s,
-                kind: TimelineEventKind::Maintenance,
-                text: format!("the maintenance page is {state}"),
+                time_s: Timestamp::now().seconds(),
+                kind: TimelineEventKind::Health,
+                text: format!("the server's disk {state}"),
+                is_problem: is_full,
+                is_site_wide: true,
                 ..TimelineEvent::default()
             };
-            batch.push_event(name, event);
+            batch.push_event(SITE, event);
         }
+        Ok(())
     }
 }
 
 /// Marks an application's release if its errors have risen, and again once they have stopped.
 fn judge_release(data_root: &Path, application: &Application) -> Result<()> {
     let now_s = Timestamp::now().seconds();
-    let is_marked = isopod_timeline::lasting_error_rise(application, now_s).is_some();
-    if !is_marked && !isopod_timeline::is_judged(application, now_s) {
+    if !isopod_timeline::needs_judgement(application, now_s) {
         return Ok(());
     }
     let range = isopod_timeline::lookback(now_s, now_s);
     let timeline = Store::of(data_root).timeline(&application.name, range)?;
 
-    let mark = if is_marked {
-        isopod_timeline::error_end(application, &timeline)
-    } else {
-        isopod_timeline::error_rise(application, &timeline)
-    };
-    if let Some(mark) = mark
+    if let Some(mark) = isopod_timeline::judge(application, &timeline, now_s)
         && let Some(number) = application.current
     {
         tracing::warn!(application = application.name, release = number, "{mark}");
@@ -210,9 +240,4 @@ async fn own_applications(engine: &Client) -> Result<BTreeMap<String, Applicatio
 /// Returns the project of a route's `PROJECT/SERVICE`. A container outside compose has none.
 fn owner_of(service: &str) -> &str {
     service.split_once('/').map_or("-", |(project, _)| project)
-}
-
-fn rest_of_minute() -> Duration {
-    let elapsed_ns = Timestamp::now().nanos().rem_euclid(MINUTE.as_nanos().cast_signed());
-    MINUTE - Duration::from_nanos(elapsed_ns as u64)
 }

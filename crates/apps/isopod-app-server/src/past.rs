@@ -6,8 +6,8 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app::Application;
 use isopod_app_api::timeline::{
-    Comparison, ComparisonQuery, LogLine, LogLines, LogQuery, NewLine, Timeline, TimelineEvent,
-    TimelineEventKind, TimelineQuery,
+    Comparison, ComparisonQuery, LogLine, LogLines, LogQuery, NewLine, Timeline, TimelineEventKind,
+    TimelineQuery,
 };
 use isopod_app_api::{Code, Problem, Role};
 use isopod_base::times::Timestamp;
@@ -15,7 +15,7 @@ use isopod_client::Client;
 use isopod_client::api::apps::Lookup;
 use isopod_log_archive::{Archive, Mask, Match, Matches, Pattern, Query};
 use isopod_release::Directories;
-use isopod_timeline::{Range, Store};
+use isopod_timeline::{Excerpt, Range, Store};
 
 use crate::collector::Collector;
 use crate::place::{OnCluster, Search};
@@ -30,7 +30,8 @@ const LINES_MAX: usize = 10_000;
 const PRESENT_S: i64 = 5 * 60;
 /// The start of a period in which new lines are looked for.
 const ONSET_S: i64 = 15 * 60;
-const NOT_ON_CLUSTER: &str = "on a cluster, no requests, CPU, memory, sizes or crashes are kept, and only the actions and alerts of this server";
+/// A cause may be printed this long before the first minute that it spoils.
+const LEAD_S: i64 = 60;
 
 /// An application whose past is asked for.
 pub(crate) struct Past<'a> {
@@ -117,7 +118,7 @@ impl<'a> Past<'a> {
             ..Query::default()
         };
 
-        let logs = self.logs(query.since, query.until).await?;
+        let logs = self.logs([query.since, query.until], query.pattern.as_ref()).await?;
         let known = logs.services()?;
         if let Some(name) = query.services.iter().find(|name| !known.contains(*name)) {
             let known = Vec::from_iter(known).join(", ");
@@ -152,19 +153,19 @@ impl<'a> Past<'a> {
         if query.at.is_none() && !is_bad_now {
             return Ok(Comparison { gaps: comparison.gaps, ..Comparison::default() });
         }
-        if self.on_cluster.is_none() && timeline.services.is_empty() {
+        if timeline.services.is_empty() {
             comparison
                 .gaps
                 .push("no service was seen running in the day before that time".to_owned());
         }
-        self.add_new_lines(&mut comparison).await?;
+        self.add_new_lines(&mut comparison, &timeline).await?;
         Ok(comparison)
     }
 
-    async fn add_new_lines(&self, comparison: &mut Comparison) -> Result<()> {
-        let start_s = comparison.since_s;
+    async fn add_new_lines(&self, comparison: &mut Comparison, timeline: &Timeline) -> Result<()> {
+        let start_s = comparison.since_s - LEAD_S;
         let end_s = comparison.until_s.min(start_s + ONSET_S);
-        let logs = self.logs(Some(at_second(start_s - DAY_S)), Some(at_second(end_s))).await?;
+        let logs = self.logs([start_s - DAY_S, end_s].map(|it| Some(at_second(it))), None).await?;
         comparison.gaps.extend(logs.gaps.clone());
 
         let before = logs.lines_in(start_s - DAY_S, start_s, &mut comparison.gaps)?;
@@ -174,7 +175,8 @@ impl<'a> Past<'a> {
         }
 
         let period = logs.lines_in(start_s, end_s, &mut comparison.gaps)?;
-        let new = isopod_timeline::new_lines(&before, &period).into_iter();
+        let troubled = isopod_timeline::troubled_minutes(timeline);
+        let new = isopod_timeline::new_lines(&before, &period, &troubled).into_iter();
         comparison.new_lines =
             new.map(|(line, count)| NewLine { first: describe(line), count }).collect();
         Ok(())
@@ -186,36 +188,51 @@ impl<'a> Past<'a> {
         collector: &Collector,
         role: &Role,
     ) -> Result<Timeline> {
-        let refreshed = collector.refresh(self.engine, self.data_root).await;
-        let mut timeline = Store::of(self.data_root).timeline(&self.record.name, range)?;
-        if let Err(error) = refreshed {
-            // The cause may name another application.
-            let cause = if *role == Role::Admin { format!(": {error:#}") } else { String::new() };
-            timeline.gaps.push(format!("the latest samples may be missing{cause}"));
-        }
+        let (name, store) = (&self.record.name, Store::of(self.data_root));
+        let mut timeline = if let Some(found) = &self.on_cluster {
+            // A dashboard's own server has no data root.
+            let local = match self.data_root.as_os_str().is_empty() {
+                true => Excerpt::default(),
+                false => store.excerpt(name, range)?,
+            };
+            isopod_app_cluster::timeline::read(&found.deployed, &self.record, range, &local).await?
+        } else {
+            let refreshed = collector.refresh(self.engine, self.data_root).await;
+            let unstored = collector.unstored(name);
+            let mut excerpt = store.excerpt(name, range)?;
+            excerpt.unite(&unstored);
+
+            let mut timeline = excerpt.timeline(range);
+            if let Err(error) = refreshed {
+                // The cause may name another application.
+                let cause =
+                    if *role == Role::Admin { format!(": {error:#}") } else { String::new() };
+                timeline.gaps.push(format!("the latest samples may be missing{cause}"));
+            }
+            timeline
+        };
         if *role != Role::Admin {
             timeline.events.retain(|it| !(it.is_site_wide && it.kind == TimelineEventKind::Alert));
         }
 
-        if let Some(found) = &self.on_cluster {
-            timeline.gaps.push(NOT_ON_CLUSTER.to_owned());
-            let runs = found.deployed.jobs().await?.into_iter().flat_map(|history| history.runs);
-            timeline
-                .events
-                .extend(runs.filter_map(job_event).filter(|it| range.contains(it.time_s)));
-        }
         isopod_timeline::add_releases(&mut timeline, &self.record);
         Ok(timeline)
     }
 
-    async fn logs(&self, since: Option<Timestamp>, until: Option<Timestamp>) -> Result<Logs<'_>> {
+    /// A cluster's nodes send only the lines of the period that match the pattern.
+    async fn logs(
+        &self,
+        period: [Option<Timestamp>; 2],
+        pattern: Option<&Pattern>,
+    ) -> Result<Logs<'_>> {
         let (record, name) = (&self.record, &self.record.name);
         if let Some(found) = &self.on_cluster {
             let variables = found.deployed.variables().await?;
             let mask = Mask::new(&variables.own);
             let services = services_of(record);
+            let regex = pattern.and_then(|pattern| pattern.for_unmasked_lines(&mask));
             let (text, gaps) =
-                isopod_app_cluster::read_logs(&found.deployed, &services, since, until).await?;
+                isopod_app_cluster::read_logs(&found.deployed, &services, period, regex).await?;
             return Ok(Logs { record, lines: Lines::Text(text), mask, gaps });
         }
 
@@ -282,20 +299,6 @@ impl Logs<'_> {
 
 fn services_of(record: &Application) -> BTreeSet<String> {
     record.releases.iter().flat_map(|release| release.services.keys().cloned()).collect()
-}
-
-/// Describes a scheduled run on a cluster, once it has ended.
-fn job_event(run: isopod_compose::jobs::Run) -> Option<TimelineEvent> {
-    let is_problem = run.outcome != isopod_compose::jobs::Outcome::Succeeded;
-    let result = if is_problem { "failed" } else { "ran" };
-    Some(TimelineEvent {
-        time_s: Timestamp::parse(&run.finished_at?).ok()?.seconds(),
-        kind: TimelineEventKind::Job,
-        text: format!("{} {result}", run.service),
-        is_problem,
-        service: Some(run.service),
-        ..TimelineEvent::default()
-    })
 }
 
 fn describe(line: &Match) -> LogLine {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::fs::{DirBuilder, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -28,7 +28,7 @@ const EARLIER_AGE_MAX: Duration = Duration::from_hours(30 * 24);
 /// The stored logs of one application on one machine.
 #[derive(Clone, Debug)]
 pub struct Archive {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The directory of isopod 0.3, which has a file `NANOSECONDS.log` for each removed container. They
     /// are not converted, since a failed upgrade returns to that version.
     earlier: PathBuf,
@@ -66,19 +66,21 @@ impl Archive {
         if block.last_time().is_none() {
             return Ok(());
         }
-        let payload = block.encode(mask)?;
+        let day = now.seconds().div_euclid(DAY_S);
+        self.append_payload(&block.source().service, &block.encode(mask)?, day)
+    }
 
-        let directory = self.directory_of(&block.source().service);
+    pub(crate) fn append_payload(&self, service: &str, payload: &[u8], day: i64) -> io::Result<()> {
+        let directory = self.directory_of(service);
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         let lock = File::open(&directory)?;
         lock.lock()?;
 
-        let day = now.seconds().div_euclid(DAY_S);
         let path = match segments(&directory)?.pop() {
             Some(last) if last.day == day && last.bytes < SEGMENT_BYTES => last.path,
             last => directory.join(format!("{}.{day}", last.map_or(1, |it| it.number + 1))),
         };
-        frames::append(&path, &payload).map(drop)
+        frames::append(&path, payload).map(drop)
     }
 
     /// Returns the time of the last line that is stored of a container.
@@ -125,25 +127,7 @@ impl Archive {
         let mut text = self.read_earlier(query.since)?;
         for service in self.services()? {
             let query = Query { services: vec![service.clone()], ..query.clone() };
-            let Matches { lines, cut_at } = self.search_segments(&query)?.finish(&query);
-            if let Some(time) = cut_at {
-                text.extend(crate::header(&service, &service).bytes());
-                writeln!(text, "{} stderr {CUT_NOTICE}", time.rfc3339_nanos())?;
-            }
-
-            let mut source = None;
-            for line in lines {
-                if source.as_ref() != Some(&line.source) {
-                    text.extend(
-                        crate::header(&line.source.service, &line.source.container).bytes(),
-                    );
-                }
-                let stream = if line.is_stderr { "stderr" } else { "stdout" };
-                write!(text, "{} {stream} ", line.time.rfc3339_nanos())?;
-                text.extend(line.text);
-                text.push(b'\n');
-                source = Some(line.source);
-            }
+            self.search_segments(&query)?.finish(&query).write_text(&service, &mut text)?;
         }
         Ok(text)
     }
@@ -167,11 +151,17 @@ impl Archive {
         old.try_for_each(|path| isopod_base::files::ignore_missing(std::fs::remove_file(path)))
     }
 
-    fn search_segments(&self, query: &Query) -> io::Result<Matches> {
+    /// Returns the segments of a query's services, each service's oldest first.
+    pub(crate) fn segments(&self, query: &Query) -> io::Result<Vec<Segment>> {
         let mut all = Vec::new();
         for service in self.services()?.iter().filter(|name| query.has_service(name)) {
             all.extend(segments(&self.directory_of(service))?);
         }
+        Ok(all)
+    }
+
+    fn search_segments(&self, query: &Query) -> io::Result<Matches> {
+        let mut all = self.segments(query)?;
         // The newest come first, so that the limit soon spares the others their decompression.
         all.sort_by_key(|segment| Reverse((segment.day, segment.number)));
 
@@ -181,8 +171,10 @@ impl Archive {
         let next = || lock(&pending).next();
         let work = || -> io::Result<Matches> {
             let mut matches = Matches::default();
+            let mut bytes = Vec::new();
             while let Some(segment) = next() {
-                matches.add_segment(&read_if_present(&segment.path)?, segment.number, query);
+                frames::read_into(&mut bytes, &segment.path)?;
+                matches.add_segment(&bytes, segment.number, query);
             }
             Ok(matches)
         };
@@ -246,11 +238,9 @@ pub(crate) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn read_if_present(path: &Path) -> io::Result<Vec<u8>> {
-    match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        read => read,
-    }
+pub(crate) fn read_if_present(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    frames::read_into(&mut bytes, path).map(|()| bytes)
 }
 
 fn stored_at(path: &Path) -> Option<Timestamp> {

@@ -9,6 +9,7 @@ use isopod_base::varint;
 use serde::{Deserialize, Serialize};
 
 use crate::Mask;
+use crate::filter::{self, Filters};
 use crate::frames::{compress, decompress, put_field, take_field};
 
 const FULL_BYTES: usize = 1 << 20;
@@ -18,7 +19,6 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// A shorter text is searched faster than its filter would be worth.
 const FILTERED_BYTES_MIN: usize = 64 << 10;
-const FILTER_BITS: u32 = 15;
 
 /// The origin of some lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub struct Block {
 }
 
 /// The description of a block. The times are nanoseconds since 1970.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) source: Source,
     pub(crate) earliest_ns: i64,
@@ -54,8 +54,7 @@ pub(crate) struct Head {
 /// A block as it is stored.
 pub(crate) struct Stored<'a> {
     pub(crate) head: Head,
-    /// A bit for the hash of each three bytes that follow each other in the text, or nothing.
-    filter: &'a [u8],
+    pub(crate) filters: Filters<'a>,
     stamps: &'a [u8],
     text: &'a [u8],
 }
@@ -119,35 +118,34 @@ impl Block {
             text.push(b'\n');
         }
 
-        let mut filter = Vec::new();
-        if text.len() >= FILTERED_BYTES_MIN {
-            filter.resize(1 << (FILTER_BITS - 3), 0);
-            trigrams(&text).for_each(|bit| filter[bit / 8] |= 1 << (bit % 8));
-        }
+        let filtered = (text.len() >= FILTERED_BYTES_MIN).then_some(&text[..]);
+        let trigrams = &filtered.map(filter::of_trigrams).unwrap_or_default();
+        let pieces = &filtered.map(filter::of_pieces).unwrap_or_default();
 
-        let head = serde_json::to_vec(&self.head)?;
-        let mut payload = Vec::new();
-        for field in [head, filter, compress(&self.stamps)?, compress(&text)?] {
-            put_field(&mut payload, &field);
-        }
-        Ok(payload)
+        let filters = Filters { trigrams, pieces };
+        let (stamps, text) = (&compress(&self.stamps)?, &compress(&text)?);
+        Stored { head: self.head.clone(), filters, stamps, text }.encode()
     }
 }
 
 impl<'a> Stored<'a> {
     pub(crate) fn decode(mut payload: &'a [u8]) -> Option<Self> {
         let head = serde_json::from_slice(take_field(&mut payload)?).ok()?;
-        let filter = take_field(&mut payload)?;
+        let trigrams = take_field(&mut payload)?;
         let stamps = take_field(&mut payload)?;
         let text = take_field(&mut payload)?;
-        Some(Self { head, filter, stamps, text })
+        let pieces = take_field(&mut payload).unwrap_or_default();
+        Some(Self { head, filters: Filters { trigrams, pieces }, stamps, text })
     }
 
-    /// Returns `false` only if the text lacks these bytes, in either case of ASCII letters.
-    pub(crate) fn may_contain(&self, literal: &[u8]) -> bool {
-        let is_set =
-            |bit: usize| self.filter.get(bit / 8).is_none_or(|it| it & 1 << (bit % 8) != 0);
-        trigrams(literal).all(is_set)
+    /// Returns its payload.
+    pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
+        let Self { head, filters: Filters { trigrams, pieces }, stamps, text } = self;
+        let mut payload = Vec::new();
+        for field in [&serde_json::to_vec(head)?[..], trigrams, stamps, text, pieces] {
+            put_field(&mut payload, field);
+        }
+        Ok(payload)
     }
 
     /// Returns the lines, each with its line feed.
@@ -167,14 +165,4 @@ impl<'a> Stored<'a> {
         }
         Some(stamps)
     }
-}
-
-/// Returns the filter's bit for each position, by Fibonacci hashing. Setting 0x20 folds ASCII's case.
-fn trigrams(text: &[u8]) -> impl Iterator<Item = usize> {
-    let mut window = 0_u32;
-    let hash = move |byte: &u8| {
-        window = (window << 8 | u32::from(byte | 0x20)) & 0xff_ffff;
-        (window.wrapping_mul(0x9e37_79b9) >> (32 - FILTER_BITS)) as usize
-    };
-    text.iter().map(hash).skip(2)
 }

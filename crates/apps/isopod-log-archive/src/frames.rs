@@ -8,7 +8,7 @@
 //! damage costs only the frames that it touches.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -35,6 +35,19 @@ pub fn append(path: &Path, payload: &[u8]) -> io::Result<File> {
         return Err(error);
     }
     Ok(file)
+}
+
+/// Replaces a buffer's bytes by a file's. One that has expired just now counts as empty. A search reuses
+/// its buffer, since the page faults of a new one cost more than the reading.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_into(buffer: &mut Vec<u8>, path: &Path) -> io::Result<()> {
+    buffer.clear();
+    match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        file => file?.read_to_end(buffer).map(drop),
+    }
 }
 
 /// Returns the payloads of the whole frames.

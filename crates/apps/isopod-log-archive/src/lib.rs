@@ -14,8 +14,10 @@ mod archive;
 mod backlog;
 mod block;
 mod budget;
+mod filter;
 mod format;
 pub mod frames;
+mod import;
 mod mask;
 mod search;
 #[cfg(test)]
@@ -26,5 +28,6 @@ pub use backlog::{Backlog, GAP_NOTICE};
 pub use block::{Block, Source};
 pub use budget::{budget_bytes, tidy};
 pub use format::{Line, Selection, UnknownFormat, header, parse};
+pub use import::Import;
 pub use mask::Mask;
 pub use search::{Match, Matches, Pattern, Query};

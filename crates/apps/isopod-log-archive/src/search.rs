@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use isopod_base::times::Timestamp;
@@ -9,7 +10,8 @@ use memchr::{memchr, memchr_iter, memrchr};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::block::Stored;
-use crate::{Mask, Source, UnknownFormat, frames};
+use crate::filter::Required;
+use crate::{CUT_NOTICE, Mask, Source, UnknownFormat, frames};
 
 /// The texts of one search's result. Older matches give way.
 const TEXT_BYTES_MAX: usize = 8 << 20;
@@ -18,8 +20,9 @@ const TEXT_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Debug)]
 pub struct Pattern {
     regex: Regex,
-    /// Bytes that each match has, apart from the case of ASCII letters.
-    literal: Vec<u8>,
+    /// The same with its flags, in the syntax of [`Self::regex`].
+    source: String,
+    required: Required,
     /// Whether it may have an anchor for the whole text, and so must be given each line alone.
     needs_single_lines: bool,
 }
@@ -77,9 +80,12 @@ impl Pattern {
     pub fn literal(text: &str, ignores_case: bool) -> Result<Self, regex::Error> {
         let mut builder = RegexBuilder::new(&regex::escape(text));
         let regex = builder.case_insensitive(ignores_case).unicode(!text.is_ascii()).build()?;
-        // The filters know the cases of ASCII only.
-        let literal = if ignores_case && !text.is_ascii() { "" } else { text };
-        Ok(Self { regex, literal: literal.into(), needs_single_lines: false })
+        let flags = match (ignores_case, text.is_ascii()) {
+            (true, true) => "(?i-u)",
+            (true, false) => "(?i)",
+            (false, _) => "",
+        };
+        Ok(Self::new(regex, flags, false))
     }
 
     /// Reads a regular expression, in the syntax of the crate `regex`.
@@ -92,12 +98,28 @@ impl Pattern {
         // After `(?-m)`, `^` and `$` are such anchors too. A wrong guess costs only time.
         let may_clear_flag = text.contains("(?") && text.contains('-');
         let needs_single_lines = may_clear_flag || text.contains(r"\A") || text.contains(r"\z");
-        Ok(Self { regex, literal: Vec::new(), needs_single_lines })
+        Ok(Self::new(regex, if ignores_case { "(?i)" } else { "" }, needs_single_lines))
+    }
+
+    /// Returns a regular expression that selects the same lines before they are masked, if there is one.
+    /// A node has no masks, and sends only those lines.
+    #[must_use]
+    pub fn for_unmasked_lines(&self, mask: &Mask) -> Option<&str> {
+        (!mask.may_produce(self.regex.as_str().as_bytes())).then_some(&self.source)
+    }
+
+    fn new(regex: Regex, flags: &str, needs_single_lines: bool) -> Self {
+        let source = format!("{flags}{}", regex.as_str());
+        let parsed = regex_syntax::ParserBuilder::new().utf8(false).build().parse(&source);
+        let required = parsed.map_or(Required::NOTHING, |pattern| Required::of(&pattern));
+        Self { regex, source, required, needs_single_lines }
     }
 }
 
 impl Query {
-    pub(crate) fn has_service(&self, name: &str) -> bool {
+    /// Reports whether it wants a service's lines.
+    #[must_use]
+    pub fn has_service(&self, name: &str) -> bool {
         self.services.is_empty() || self.services.iter().any(|service| service == name)
     }
 
@@ -161,9 +183,9 @@ impl Matches {
         let time_of = |nanos: i64| Timestamp::from_nanos(nanos.into());
         let latest = time_of(block.head.latest_ns);
         // The filter knows the text as it was stored, without the masks of this search.
-        let may_match = |pattern: &Pattern| {
-            block.may_contain(&pattern.literal) || query.mask.may_produce(&pattern.literal)
-        };
+        let may_have =
+            |text: &[u8]| block.filters.may_contain(text) || query.mask.may_produce(text);
+        let may_match = |pattern: &Pattern| pattern.required.is_met(&may_have);
         let is_wanted = query.has_source(&block.head.source)
             && query.overlaps(time_of(block.head.earliest_ns), latest)
             && Some(latest) >= self.cut_at
@@ -198,6 +220,12 @@ impl Matches {
         query: &Query,
     ) -> Result<(), UnknownFormat> {
         for (index, line) in crate::parse(text)?.into_iter().enumerate() {
+            if line.text == CUT_NOTICE.as_bytes() {
+                let is_relevant = query.has_service(line.service) && Some(line.time) >= query.since;
+                let time = query.until.map_or(line.time, |until| until.min(line.time));
+                self.cut_at = self.cut_at.max(is_relevant.then_some(time));
+                continue;
+            }
             let source = Arc::new(Source {
                 service: line.service.to_owned(),
                 container: line.container.to_owned(),
@@ -242,6 +270,31 @@ impl Matches {
         self.cut(query);
         self.lines.reverse();
         self
+    }
+
+    /// Appends the finished matches of one service as text for [`crate::parse`]. If it has more, the text
+    /// begins with [`CUT_NOTICE`].
+    ///
+    /// # Errors
+    /// Fails without memory.
+    pub fn write_text(self, service: &str, text: &mut Vec<u8>) -> io::Result<()> {
+        if let Some(time) = self.cut_at {
+            text.extend(crate::header(service, service).bytes());
+            writeln!(text, "{} stderr {CUT_NOTICE}", time.rfc3339_nanos())?;
+        }
+
+        let mut source = None;
+        for line in self.lines {
+            if source.as_ref() != Some(&line.source) {
+                text.extend(crate::header(&line.source.service, &line.source.container).bytes());
+            }
+            let stream = if line.is_stderr { "stderr" } else { "stdout" };
+            write!(text, "{} {stream} ", line.time.rfc3339_nanos())?;
+            text.extend(line.text);
+            text.push(b'\n');
+            source = Some(line.source);
+        }
+        Ok(())
     }
 
     /// Keeps the newest lines that fit, the newest first.

@@ -138,7 +138,48 @@ fn the_filter_of_a_large_block_hides_no_match() {
 
     let bytes = std::fs::read(fixture.root.path().join("logs-v2/shop/web/1.0")).unwrap();
     let stored = block::Stored::decode(frames::decode(&bytes).next().unwrap()).unwrap();
-    assert!(!stored.may_contain(b"timeout"));
+    assert!(!stored.filters.may_contain(b"timeout"));
+}
+
+#[test]
+fn the_filters_rule_out_ids_and_patterns_but_no_part_of_a_line() {
+    let id =
+        |number: u32| isopod_base::Digest::sha256(&number.to_le_bytes()).hex()[..32].to_owned();
+    let lines = (0..3000).map(|number| format!("GET /orders request=r{} 200\n", id(number)));
+    let fixture = Fixture::new();
+    fixture.store("web", 0, &String::from_iter(lines));
+    let bytes = std::fs::read(fixture.root.path().join("logs-v2/shop/web/1.0")).unwrap();
+    let filters = block::Stored::decode(frames::decode(&bytes).next().unwrap()).unwrap().filters;
+
+    let line = format!("GET /orders request=r{} 200", id(7)).to_uppercase();
+    for (start, end) in (0..line.len()).flat_map(|end| (0..end).map(move |start| (start, end))) {
+        assert!(filters.may_contain(&line.as_bytes()[start..end]), "{start}..{end}");
+    }
+    assert!((3000..3100).all(|number| !filters.may_contain(id(number).as_bytes())));
+
+    for (pattern, may_match) in [
+        (r"time(out|d out) \d+", false),
+        ("(?i)(panic|fatal)+ error", false),
+        ("timeout|orders", true),
+        ("(timeout)? 200", true),
+        ("(?i)get /ORDERS", true),
+        ("[Gx]ET [^a]orders", true),
+    ] {
+        let required = filter::Required::of(&regex_syntax::parse(pattern).unwrap());
+        assert_eq!(required.is_met(&|text| filters.may_contain(text)), may_match, "{pattern}");
+    }
+}
+
+#[test]
+fn a_search_in_a_cut_text_ends_at_the_cut() {
+    let mut text = header("web", "web-1");
+    for (second, line) in [(1, "other node"), (2, CUT_NOTICE), (3, "new")] {
+        text += &format!("1970-01-01T00:00:0{second}Z stdout {line}\n");
+    }
+    let mut matches = Matches::default();
+    matches.add_text(text.as_bytes(), |_| None, &Query::default()).unwrap();
+    let matches = matches.finish(&Query::default());
+    assert_eq!((texts(&matches), matches.cut_at), (vec!["new".to_owned()], Some(at(2))));
 }
 
 #[test]

@@ -38,17 +38,7 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
     }
 
     let mut flaws = Vec::from_iter(failed_release(application));
-    if let Some(release) =
-        isopod_timeline::lasting_error_rise(application, Timestamp::now().seconds())
-    {
-        let problem = format!("after release {}, {}", release.number, release.late_failure);
-        let advice = "Run `isopod rollback`, or correct the cause and run `isopod up`.";
-        flaws.push(Flaw {
-            key: "errors".into(),
-            cause: Cause::new(problem, advice),
-            is_outage: true,
-        });
-    }
+    flaws.extend(error_rise(application));
     let services = application.current_release().into_iter().flat_map(|release| &release.services);
     for (name, _) in services.filter(|(_, service)| service.replicas > 0 && !service.is_job) {
         if !members(application, all).any(|it| it["Labels"][labels::SERVICE] == **name) {
@@ -63,6 +53,14 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
         flaws.extend(members(application, all).flat_map(open_data_ports));
     }
     flaws
+}
+
+/// Returns the flaw of a release that is marked for its errors.
+pub(crate) fn error_rise(application: &Application) -> Option<Flaw> {
+    let release = isopod_timeline::lasting_error_rise(application, Timestamp::now().seconds())?;
+    let problem = format!("after release {}, {}", release.number, release.late_failure);
+    let advice = "Run `isopod rollback`, or correct the cause and run `isopod up`.";
+    Some(Flaw { key: "errors".into(), cause: Cause::new(problem, advice), is_outage: true })
 }
 
 /// Returns the ports at which the whole network reaches a container that holds data.

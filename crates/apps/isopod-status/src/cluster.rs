@@ -9,13 +9,14 @@ use isopod_app_cluster::{Address, BlockedIngress, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Certificate, Problem};
+use isopod_kube_workload::object_name;
 use isopod_yaml::lenient::{items, text};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::parts::{ask, ask_json, ask_within, daemon};
 use crate::processes::Process;
-use crate::status::{Fault, Report, State, count};
+use crate::status::{Fault, Report, State, Subject, count};
 
 /// The flags of `explain` that choose a cluster.
 pub(crate) const CONNECTION_FLAGS: [&str; 3] = ["kubeconfig", "context", "namespace"];
@@ -172,6 +173,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
 
     let mut faults = Vec::from_iter(items(&status["problems"]).iter().map(own_fault));
     let certificates = examine_workloads(server, &mut faults);
+    blame_lost_machines(&mut faults);
     let pods = count_pods(&flag);
 
     let summary = summarize(&status, &pods);
@@ -227,7 +229,22 @@ fn own_fault(problem: &Value) -> Fault {
     // The line about replicated volumes reads "VOLUMES have one copy, …", and its end changes while
     // the standby catches up. Only its start is the key, so that it remains a single fault.
     let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
-    Fault::new(key, line.to_owned())
+    let incident = line.contains(" have one copy").then(|| key.to_owned());
+    Fault { incident, ..Fault::new(key, line.to_owned()) }
+}
+
+/// Makes one incident of a lost machine and of the outages that begin with it.
+fn blame_lost_machines(faults: &mut [Fault]) {
+    // The wordings are those of `cluster status`.
+    let loss_of = |fault: &Fault| {
+        let server = fault.key.strip_prefix("server ").and_then(|it| it.strip_suffix(" is down"));
+        let node = fault.key.strip_prefix("node ").and_then(|it| it.strip_suffix(" is not Ready"));
+        server.or(node).map(|name| format!("loss of {name}"))
+    };
+    let Some(first) = faults.iter().find_map(loss_of) else { return };
+    for fault in faults {
+        fault.incident = loss_of(fault).or_else(|| fault.incident.as_ref().map(|_| first.clone()));
+    }
 }
 
 /// Adds the faults of workloads, jobs and releases, and returns the certificates of Ingresses.
@@ -241,7 +258,8 @@ fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Ce
     for verdict in overview.iter().flat_map(|it| &it.verdicts) {
         apply_verdict(&mut survey.problems, verdict);
     }
-    faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
+    let records = Vec::from_iter(overview.iter().flat_map(|it| it.records.iter().flatten()));
+    faults.extend(workload_faults(&survey, &records, &advised_flag(&kubeconfig(server))));
 
     let Overview { records, jobs, gaps, failed_orders, .. } = overview?;
     faults.extend(crate::jobs::missed_on_cluster(&jobs));
@@ -321,7 +339,7 @@ fn is_start(problem: &Problem) -> bool {
     is_container || text.starts_with("the pod is still starting: ")
 }
 
-/// Returns a fault for each application whose last release has failed, or whose record is unreadable.
+/// Returns a fault for each application whose last release has failed or has more errors, or whose record is unreadable.
 fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
     let fault = |record: Result<Application, String>| {
         let application = match record {
@@ -329,9 +347,16 @@ fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
             Err(problem) => return Some(Fault::plain(problem)),
         };
         let name = &application.name;
-        let flaw = crate::applications::failed_release(&application)?;
+        let flaw = crate::applications::failed_release(&application)
+            .or_else(|| crate::applications::error_rise(&application))?;
         let line = format!("{name}: {}: isopod releases -p {name}", flaw.cause.problem);
-        Some(Fault::new(format!("{name}: {}", flaw.key), line))
+        let subject = Subject::from(&application);
+        let incident = flaw.is_outage.then(|| outage_on_cluster(&subject));
+        Some(Fault {
+            incident,
+            subject: Some(subject),
+            ..Fault::new(format!("{name}: {}", flaw.key), line)
+        })
     };
     records.into_iter().filter_map(fault).collect()
 }
@@ -347,7 +372,11 @@ fn advised_flag(kubeconfig: &Path) -> String {
 }
 
 /// Returns the first problem of each workload.
-fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> {
+fn workload_faults(
+    survey: &isopod_diagnosis::Report,
+    records: &[&Application],
+    flag: &str,
+) -> Vec<Fault> {
     let mut faults = Vec::<Fault>::new();
     let mut seen = std::collections::HashSet::new();
     // A node's problem has no namespace, and `cluster status` has reported it.
@@ -361,10 +390,27 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
             // One broken page may last for weeks, so it must not take the key of an outage.
             let kind = if problem.problem.contains(" keeps failing") { "path of " } else { "" };
             let key = format!("{kind}{namespace}/{subject}");
-            faults.push(Fault { is_starting, ..Fault::new(key, line) });
+            let subject = owner_of(problem, records);
+            let incident = Some(subject.as_ref().map_or_else(|| key.clone(), outage_on_cluster));
+            faults.push(Fault { is_starting, incident, subject, ..Fault::new(key, line) });
         }
     }
     faults
+}
+
+/// Returns the application that has the object of a problem. Its objects are named after its services.
+fn owner_of(problem: &Problem, records: &[&Application]) -> Option<Subject> {
+    let (_, object) = problem.subject.split_once('/')?;
+    let has_object = |record: &&Application| {
+        let mut services = record.releases.iter().flat_map(|release| release.services.keys());
+        services.any(|name| format!("{object}-").starts_with(&format!("{}-", object_name(name))))
+    };
+    let mut owners = records.iter().copied().filter(has_object).map(Subject::from);
+    owners.find(|owner| owner.namespace.as_ref() == Some(&problem.namespace))
+}
+
+fn outage_on_cluster(Subject { application, namespace }: &Subject) -> String {
+    format!("outage of {application} in {}", namespace.as_deref().unwrap_or_default())
 }
 
 fn count_pods(flag: &str) -> Result<PodCount> {
@@ -402,9 +448,44 @@ mod tests {
             survey.problems.push(Problem { namespace: "a".into(), subject: subject.into(), ..own });
         }
 
-        let faults = workload_faults(&survey, "");
+        let faults = workload_faults(&survey, &[], "");
         let found = Vec::from_iter(faults.iter().map(|it| (it.key.as_str(), it.is_starting)));
         assert_eq!(found, [("a/deployment/web", true), ("a/deployment/db", false)]);
+    }
+
+    #[test]
+    fn one_cause_raises_one_alert() {
+        let shop = json!({"name": "shop", "releases": [{"services": {"web": {}, "db": {}}}]});
+        let mut shop: Application = serde_json::from_value(shop).expect("a record");
+        shop.place = isopod_client::api::apps::Place::Cluster { namespace: "a".into() };
+        let mut survey = isopod_diagnosis::Report::default();
+        for subject in ["ingress/web--proxy", "service/web", "statefulset/db", "deployment/other"] {
+            let own = Cause::new("it fails", "").of(subject);
+            survey.problems.push(Problem { namespace: "a".into(), subject: subject.into(), ..own });
+        }
+
+        for (own, expected) in [
+            (&[][..], &["a/deployment/other", "a/statefulset/db"][..]),
+            (
+                &["server b is down", "node b is not Ready", "a/data have one copy"],
+                &["node b is not Ready"],
+            ),
+            (
+                &["node b is not Ready", "node c is not Ready"],
+                &["node b is not Ready", "node c is not Ready"],
+            ),
+        ] {
+            let mut faults = Vec::from_iter(own.iter().map(|line| own_fault(&json!(line))));
+            faults.extend(workload_faults(&survey, &[&shop], ""));
+            blame_lost_machines(&mut faults);
+
+            let reports = [Report::running("cluster", String::new(), faults, Value::Null)];
+            let due = crate::monitor::Ledger::default().observe(&reports, 0, 0);
+            assert_eq!(
+                Vec::from_iter(due.iter().map(|alert| json!(alert)["key"].clone())),
+                expected
+            );
+        }
     }
 
     #[test]

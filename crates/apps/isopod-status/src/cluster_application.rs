@@ -68,8 +68,7 @@ impl ClusterApplication {
             report.merge(path);
         }
 
-        let namespaces = self.objects.iter().map(|object| text(&object["metadata"]["namespace"]));
-        for namespace in namespaces.collect::<BTreeSet<_>>() {
+        for namespace in self.namespaces() {
             let survey = cluster::diagnose(flags, &[format!("--namespace={namespace}")])?;
             report.merge(survey.context("the cluster has stopped")?);
 
@@ -84,7 +83,7 @@ impl ClusterApplication {
         Ok(report)
     }
 
-    /// Returns the failure of its last release, or of reading its record.
+    /// Returns the failure or the errors of its last release, or the failure of reading its record.
     async fn failed_release(&self, namespace: &str) -> Result<Option<Problem>> {
         let address = Address {
             kubeconfig: self.kubeconfig.clone(),
@@ -93,13 +92,21 @@ impl ClusterApplication {
         };
         let deployed = Deployed::find(address, Reach::Named, &self.name, &[]).await?;
         let cause = match deployed.context("no cluster of isopod is known here")?.record {
-            Ok(application) => applications::failed_release(&application).map(|flaw| flaw.cause),
+            Ok(application) => {
+                let flaw = applications::failed_release(&application);
+                flaw.or_else(|| applications::error_rise(&application)).map(|flaw| flaw.cause)
+            }
             Err(reason) => Some(Cause::new(
                 format!("its record cannot be read: {reason}"),
                 "Check your rights, or restore the application from a backup.",
             )),
         };
         Ok(cause.map(|cause| cause.of(format!("compose/{}", self.name))))
+    }
+
+    /// Returns the namespaces in which it runs.
+    pub(crate) fn namespaces(&self) -> BTreeSet<&str> {
+        self.objects.iter().map(|object| text(&object["metadata"]["namespace"])).collect()
     }
 
     fn urls(&self) -> BTreeSet<String> {

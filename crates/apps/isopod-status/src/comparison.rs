@@ -21,9 +21,10 @@ pub(crate) async fn explain_at(engine: &Client, flags: &Parsed, is_json: bool) -
     let mut names = Vec::from_iter(named.map(str::to_owned));
     ensure!(names.iter().all(|name| !name.contains('/')), "--at takes the names of applications");
 
+    let scope = flags.get("namespace").map(on_cluster).unwrap_or_default();
     let is_all = names.is_empty();
     if is_all {
-        let list = site.apps(&Scope::default()).await?;
+        let list = site.apps(&scope).await?;
         ensure!(list.problems.is_empty(), "{}; name an application", list.problems.join("; "));
         ensure!(!list.applications.is_empty(), "there is no application, so nothing was recorded");
         names.extend(list.applications.into_iter().map(|application| application.name));
@@ -31,7 +32,7 @@ pub(crate) async fn explain_at(engine: &Client, flags: &Parsed, is_json: bool) -
 
     let mut comparisons = std::collections::BTreeMap::new();
     for name in names {
-        let comparison = site.ask(&name, &query, &Scope::default()).await?;
+        let comparison = site.ask(&name, &query, &scope).await?;
         comparisons.insert(name, comparison);
     }
     if is_all && comparisons.values().any(|it| !it.symptoms.is_empty()) {
@@ -45,9 +46,14 @@ pub(crate) async fn explain_at(engine: &Client, flags: &Parsed, is_json: bool) -
 
 /// Prints the comparison of an application's present trouble, if it has one. The report before it
 /// stands without this, so a failure is a warning.
-pub(crate) async fn print_present(engine: &Client, name: &str) -> Result<()> {
+pub(crate) async fn print_present(
+    engine: &Client,
+    name: &str,
+    namespace: Option<&str>,
+) -> Result<()> {
     let ask = async {
-        let scope = Scope { cluster: Some(false), ..Scope::default() };
+        let on_engine = Scope { cluster: Some(false), ..Scope::default() };
+        let scope = namespace.map_or(on_engine, on_cluster);
         anyhow::Ok(site_of(engine).ask(name, &ComparisonQuery::default(), &scope).await?)
     };
     match tokio::time::timeout(TIMEOUT, ask).await.unwrap_or_else(|late| Err(late.into())) {
@@ -58,6 +64,10 @@ pub(crate) async fn print_present(engine: &Client, name: &str) -> Result<()> {
             Ok(writeln!(stderr(), "{}", sanitize(&line))?)
         }
     }
+}
+
+fn on_cluster(namespace: &str) -> Scope {
+    Scope { cluster: Some(true), namespace: Some(namespace.to_owned()), ..Scope::default() }
 }
 
 fn site_of(engine: &Client) -> isopod_app_client::Client<'_> {

@@ -83,7 +83,9 @@ impl Evidence {
             let ailment = self.ailment(container).filter(|it| !it.is_of_project);
             let line = ailment.map(|it| format!("{name} {}: {explain}", it.predicate));
             let incident = || outage_of(label(container, labels::PROJECT).unwrap_or(name));
-            faults.extend(line.map(|line| Fault::new(name, line).of_incident(incident())));
+            let fault = line.map(|line| Fault::new(name, line).of_incident(incident()));
+            let record = label(container, labels::PROJECT).and_then(|it| self.record(it));
+            faults.extend(fault.map(|it| Fault { subject: record.map(Into::into), ..it }));
             faults.extend(self.route_faults(|service| service == name, &explain));
         }
 
@@ -125,7 +127,8 @@ impl Evidence {
             let is_degraded = !own.is_empty() || lacks_backup;
             details.push(json!({"name": name, "running": running, "total": members.len(), "degraded": is_degraded}));
             others.extend((!is_degraded).then_some(line));
-            faults.extend(own);
+            let subject = self.record(name).map(Into::into);
+            faults.extend(own.into_iter().map(|it| Fault { subject: subject.clone(), ..it }));
         }
 
         // One line for all makes one alert.

@@ -29,7 +29,11 @@ const AT_FLAGS: &[Flag] =
 const CLUSTER_FLAGS: &[Flag] = &[
     text("context", ' ', "Context of the kubeconfig, for a URL"),
     text("kubeconfig", ' ', "Path of the kubeconfig, for a URL"),
-    text("namespace", 'n', "Namespace of a Service's bare name in a URL"),
+    text(
+        "namespace",
+        'n',
+        "Namespace of a Service's bare name in a URL, or of the application for --at",
+    ),
 ];
 
 pub(crate) static COMMAND: Action = Action {
@@ -111,7 +115,10 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     let is_json = wants_json(flags)?;
     let connection = Connection::from_flags(flags)?;
     if flags.given("at") {
-        check_no_cluster_is_meant(flags, &connection)?;
+        ensure!(
+            !flags.given("context") && !flags.given("kubeconfig"),
+            "--at asks a server about its own cluster: use --host in place of --context and --kubeconfig"
+        );
         return comparison::explain_at(connection.client()?, flags, is_json).await;
     }
     if let Some(operand) = flags.operands.iter().find(|operand| is_url(operand)) {
@@ -123,6 +130,7 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     check_no_cluster_is_meant(flags, &connection)?;
 
     let mut reports = Vec::new();
+    let mut on_cluster = BTreeMap::new();
     if flags.operands.is_empty() {
         reports = everything(flags, &connection, site).await?;
         for line in reports.iter().flat_map(|(_, report)| report.warnings(is_json)) {
@@ -134,7 +142,9 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
             Ok(report) => connection.address(report),
             Err(error) => {
                 let application = ClusterApplication::find(flags, operand).ok_or(error)?;
-                application.explain(flags, &connection).await?
+                let report = application.explain(flags, &connection).await?;
+                on_cluster.insert(operand.as_str(), application);
+                report
             }
         };
         reports.push((operand.as_str(), report));
@@ -155,6 +165,9 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
             && let Ok(client) = connection.client()
         {
             print_last_changes(client, &Subject::parse(name)).await?;
+            for namespace in on_cluster.get(name).into_iter().flat_map(|it| it.namespaces()) {
+                comparison::print_present(client, name, Some(namespace)).await?;
+            }
         }
     }
     Ok(())
@@ -189,7 +202,7 @@ async fn print_last_changes(client: &Client, subject: &Subject) -> Result<()> {
             && let Some(line) = applications::last_change(&application)
         {
             writeln!(stdout(), "{}", sanitize(&line))?;
-            comparison::print_present(client, project).await?;
+            comparison::print_present(client, project, None).await?;
         }
     }
     Ok(())

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
+use isopod_client::api::apps::{Application, Place};
 use isopod_command::output::{print_json, sanitize, stdout};
 use isopod_command::{Flag, Parsed, boolean, list};
 use isopod_diagnosis::Certificate;
 use isopod_yaml::lenient::items;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::connection::Connection;
@@ -128,11 +129,32 @@ pub(crate) struct Fault {
     pub(crate) is_starting: bool,
     /// The name that it shares with the faults that may have the same cause. They raise one alert.
     pub(crate) incident: Option<String>,
+    /// The application whose timeline shows it.
+    pub(crate) subject: Option<Subject>,
+}
+
+/// An application, as an alert names it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Subject {
+    pub(crate) application: String,
+    /// Its namespace, if it is on a cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) namespace: Option<String>,
+}
+
+impl From<&Application> for Subject {
+    fn from(record: &Application) -> Self {
+        let namespace = match &record.place {
+            Place::Cluster { namespace } => Some(namespace.clone()),
+            _ => None,
+        };
+        Self { application: record.name.clone(), namespace }
+    }
 }
 
 impl Fault {
     pub(crate) fn new(key: impl Into<String>, line: String) -> Self {
-        Self { key: key.into(), line, is_starting: false, incident: None }
+        Self { key: key.into(), line, is_starting: false, incident: None, subject: None }
     }
 
     pub(crate) fn of_incident(self, incident: impl Into<String>) -> Self {

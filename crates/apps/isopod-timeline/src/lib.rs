@@ -17,22 +17,27 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
+mod excerpt;
 mod new_lines;
 mod period;
 mod releases;
 mod sample;
+mod sampling;
 mod series;
 mod store;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 
+pub use excerpt::Excerpt;
 pub use new_lines::new_lines;
-pub use period::{compare, lookback};
+pub use period::{compare, lookback, troubled_minutes};
 pub use releases::{
-    add_releases, differences, error_end, error_rise, is_judged, lasting_error_rise, release_at,
+    add_releases, differences, judge, lasting_error_rise, needs_judgement, release_at,
 };
-pub use sample::{Batch, SITE, Sample, Usage};
-pub use series::{Range, Series};
+pub use sample::{Batch, SITE, Sample, Usage, name_on_cluster};
+pub use sampling::{MaintenancePages, Meter, Reading, Walks, middle_of, rest_of_minute};
+pub use series::Range;
 pub use store::Store;
 
 const MINUTE_S: i64 = 60;

@@ -1,8 +1,10 @@
 //! Finds the kinds of log lines that a period has, and the time before it has not. No IO.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use isopod_log_archive::Match;
+
+use crate::MINUTE_S;
 
 const KINDS_MAX: usize = 15;
 /// Lines that agree this far are of one kind.
@@ -21,11 +23,24 @@ const ERROR_WORDS: [&str; 11] = [
     "timeout",
 ];
 
-/// Returns the first line of each new kind, with the number of its lines. Those that look like errors
-/// come first, and then the earliest, since a cause precedes its effects.
+/// Returns the first line of each new kind, with the number of its lines. `troubled_minutes` has the start
+/// of each bad minute. Their lines are not normal, or the second outage of one cause would show nothing.
+///
+/// Lines that look like errors come first. Among those, the ones that are new altogether do, and then the
+/// earliest, since a cause precedes its effects.
 #[must_use]
-pub fn new_lines<'a>(before: &[Match], period: &'a [Match]) -> Vec<(&'a Match, u64)> {
-    let known: HashSet<_> = before.iter().map(kind_of).collect();
+pub fn new_lines<'a>(
+    before: &[Match],
+    period: &'a [Match],
+    troubled_minutes: &BTreeSet<i64>,
+) -> Vec<(&'a Match, u64)> {
+    let is_troubled = |line: &&Match| {
+        let time_s = line.time.seconds();
+        troubled_minutes.contains(&(time_s - time_s.rem_euclid(MINUTE_S)))
+    };
+    let known: HashSet<_> = before.iter().filter(|it| !is_troubled(it)).map(kind_of).collect();
+    let of_trouble: HashSet<_> = before.iter().filter(is_troubled).map(kind_of).collect();
+
     let mut positions = HashMap::new();
     let mut kinds = Vec::new();
     for line in period.iter().filter(|line| !line.text.trim_ascii().is_empty()) {
@@ -41,7 +56,8 @@ pub fn new_lines<'a>(before: &[Match], period: &'a [Match]) -> Vec<(&'a Match, u
 
     kinds.sort_by_cached_key(|(line, _)| {
         let text = String::from_utf8_lossy(&line.text).to_lowercase();
-        (!ERROR_WORDS.iter().any(|word| text.contains(word)), line.time)
+        let is_error = ERROR_WORDS.iter().any(|word| text.contains(word));
+        (!is_error, of_trouble.contains(&kind_of(line)), line.time)
     });
     kinds.truncate(KINDS_MAX);
     kinds

@@ -1,5 +1,6 @@
 //! Finds the bad period around a time, and compares its metrics with the hour before it. No IO.
 
+use std::collections::BTreeSet;
 use std::ops::Range as Span;
 
 use isopod_app_api::timeline::{
@@ -25,6 +26,9 @@ const ERROR_SHARE_MIN: f64 = 0.02;
 const SLOW_MS_MIN: f64 = 500.0;
 /// A few slow responses may be one large download.
 const SLOW_REQUESTS_MIN: u64 = 5;
+/// Every site has some responses from 400 to 499.
+const CLIENT_ERROR_SHARE_MIN: f64 = 0.2;
+const CLIENT_ERRORS_MIN: u64 = 5;
 
 /// Returns the minutes that [`compare`] needs for a time.
 #[must_use]
@@ -41,16 +45,9 @@ pub fn compare(timeline: &Timeline, at_s: i64) -> Comparison {
     let index_of = |time_s: i64| usize::try_from((time_s - start_s).div_euclid(MINUTE_S)).ok();
     let at = index_of(at_s).unwrap_or(0).min(count - 1);
 
-    let mut is_bad = vec![false; count];
     let verdicts = Vec::from_iter(timeline.domains.iter().map(Verdict::of));
-    for (minute, is_bad) in is_bad.iter_mut().enumerate() {
-        *is_bad = verdicts.iter().any(|it| it.is_failing[minute] || it.is_slow[minute]);
-    }
-    for event in timeline.events.iter().filter(|event| is_symptom(event)) {
-        if let Some(is_bad) = index_of(event.time_s).and_then(|minute| is_bad.get_mut(minute)) {
-            *is_bad = true;
-        }
-    }
+    let bad = troubled_minutes(timeline);
+    let is_bad = Vec::from_iter(timeline.times_s.iter().map(|time_s| bad.contains(time_s)));
 
     let around = at.saturating_sub(PAUSE_MAX)..(at + PAUSE_MAX + 1).min(count);
     let period = bad_period(&is_bad, at).unwrap_or(around);
@@ -70,10 +67,26 @@ pub fn compare(timeline: &Timeline, at_s: i64) -> Comparison {
         until_s,
         symptoms,
         events: events(&timeline.events, since_s..until_s),
+        failed_requests: timeline.failed_requests_in(since_s..until_s),
         shifts: shifts(timeline, &period),
         new_lines: Vec::new(),
         gaps: timeline.gaps.clone(),
     }
+}
+
+/// Returns the start of each bad minute.
+#[must_use]
+pub fn troubled_minutes(timeline: &Timeline) -> BTreeSet<i64> {
+    let verdicts = Vec::from_iter(timeline.domains.iter().map(Verdict::of));
+    let is_bad = |minute: usize| {
+        verdicts
+            .iter()
+            .any(|it| it.is_failing[minute] || it.is_slow[minute] || it.is_refusing[minute])
+    };
+    let measured = timeline.times_s.iter().enumerate().filter(|(minute, _)| is_bad(*minute));
+    let failures = timeline.events.iter().filter(|event| is_symptom(event));
+    let noted = failures.map(|event| event.time_s - event.time_s.rem_euclid(MINUTE_S));
+    measured.map(|(_, time_s)| *time_s).chain(noted).collect()
 }
 
 fn is_symptom(event: &TimelineEvent) -> bool {
@@ -95,6 +108,7 @@ struct Verdict<'a> {
     usual_ms: f64,
     is_failing: Vec<bool>,
     is_slow: Vec<bool>,
+    is_refusing: Vec<bool>,
 }
 
 impl<'a> Verdict<'a> {
@@ -107,6 +121,12 @@ impl<'a> Verdict<'a> {
         let share_max = (usual(&shares) * FACTOR).clamp(ERROR_SHARE_MIN, 0.25);
         let usual_ms = usual(&domain.p95_ms);
 
+        let refused = Vec::from_iter(domain.client_errors.iter().zip(&domain.requests).map(share));
+        let refused_max = (usual(&refused) * FACTOR).max(CLIENT_ERROR_SHARE_MIN);
+        let is_refusing = |(share, count): (&Option<f64>, &Option<u64>)| {
+            *share >= Some(refused_max) && *count >= Some(CLIENT_ERRORS_MIN)
+        };
+
         let is_slow = |(p95_ms, requests): (&Option<f64>, &Option<u64>)| {
             *p95_ms > Some(SLOW_MS_MIN.max(usual_ms * FACTOR))
                 && *requests >= Some(SLOW_REQUESTS_MIN)
@@ -116,19 +136,25 @@ impl<'a> Verdict<'a> {
             usual_ms,
             is_failing: shares.iter().map(|share| *share >= Some(share_max)).collect(),
             is_slow: domain.p95_ms.iter().zip(&domain.requests).map(is_slow).collect(),
+            is_refusing: refused.iter().zip(&domain.client_errors).map(is_refusing).collect(),
         }
     }
 
     fn symptoms(&self, period: &Span<usize>) -> Vec<String> {
-        let DomainSeries { name, requests, errors, p95_ms, .. } = self.domain;
+        let DomainSeries { name, requests, errors, client_errors, p95_ms, .. } = self.domain;
         let mut symptoms = Vec::new();
-        if self.is_failing[period.clone()].contains(&true) {
-            let sum = |counts: &[Option<u64>]| counts[period.clone()].iter().flatten().sum::<u64>();
-            symptoms.push(format!(
-                "{} of {} requests to {name} failed",
-                sum(errors),
-                sum(requests)
-            ));
+        let sum = |counts: &[Option<u64>]| counts[period.clone()].iter().flatten().sum::<u64>();
+        for (is_bad, counts, fate) in [
+            (&self.is_failing, errors, "failed"),
+            (&self.is_refusing, client_errors, "got a status from 400 to 499"),
+        ] {
+            if is_bad[period.clone()].contains(&true) {
+                symptoms.push(format!(
+                    "{} of {} requests to {name} {fate}",
+                    sum(counts),
+                    sum(requests)
+                ));
+            }
         }
         if self.is_slow[period.clone()].contains(&true) {
             let worst_ms =

@@ -56,9 +56,23 @@ pub fn release_at(application: &Application, time_s: i64) -> Option<u64> {
     application.releases.iter().rfind(has_run).map(|release| release.number)
 }
 
-/// Reports whether [`error_rise`] can find anything, which spares the reading of a timeline.
+/// Reports whether [`judge`] can find anything, which spares the reading of a timeline.
 #[must_use]
-pub fn is_judged(application: &Application, now_s: i64) -> bool {
+pub fn needs_judgement(application: &Application, now_s: i64) -> bool {
+    is_judged(application, now_s) || lasting_error_rise(application, now_s).is_some()
+}
+
+/// Returns a new `late_failure` for the current release, if its errors have risen or have stopped again.
+/// `timeline` has the minutes of the last day.
+#[must_use]
+pub fn judge(application: &Application, timeline: &Timeline, now_s: i64) -> Option<String> {
+    match lasting_error_rise(application, now_s) {
+        Some(_) => error_end(application, timeline),
+        None => error_rise(application, timeline),
+    }
+}
+
+pub(crate) fn is_judged(application: &Application, now_s: i64) -> bool {
     let is_unmarked =
         |it: &&Release| it.late_failure.is_empty() || it.late_failure.starts_with(ENDED);
     let release = application.current_release().filter(is_unmarked);
@@ -67,9 +81,8 @@ pub fn is_judged(application: &Application, now_s: i64) -> bool {
 }
 
 /// Returns the `late_failure` of the current release, if its share of errors is well above that of the
-/// release before it. `timeline` has the minutes of the last day.
-#[must_use]
-pub fn error_rise(application: &Application, timeline: &Timeline) -> Option<String> {
+/// release before it.
+pub(crate) fn error_rise(application: &Application, timeline: &Timeline) -> Option<String> {
     let began_s = time_of(application.current_release()?)?;
     let previous = application.release(release_at(application, began_s - 1)?)?;
     // The minute of the switch belongs to both, and so counts for neither.
@@ -97,8 +110,7 @@ pub fn error_rise(application: &Application, timeline: &Timeline) -> Option<Stri
 
 /// Returns the `late_failure` that replaces the one of [`error_rise`], if the errors have stopped. The
 /// history keeps it, but it is no longer a flaw.
-#[must_use]
-pub fn error_end(application: &Application, timeline: &Timeline) -> Option<String> {
+pub(crate) fn error_end(application: &Application, timeline: &Timeline) -> Option<String> {
     let marked = application.current_release().filter(|it| it.late_failure.starts_with(RISE))?;
     let have_stopped = have_errors_stopped(timeline, time_of(marked)?);
     have_stopped.then(|| format!("{ENDED}{}", marked.late_failure))
@@ -111,7 +123,7 @@ fn have_errors_stopped(timeline: &Timeline, began_s: i64) -> bool {
     recent.requests >= EARLIER_REQUESTS_MIN && recent.share() < SHARE_RISE_MIN
 }
 
-/// Returns the current release, if it has the mark of [`error_rise`] and is less than a day old. By then
+/// Returns the current release, if it is marked for its errors and is less than a day old. By then
 /// the team has decided to keep it.
 #[must_use]
 pub fn lasting_error_rise(application: &Application, now_s: i64) -> Option<&Release> {
@@ -145,7 +157,7 @@ impl Counts {
     }
 }
 
-fn time_of(release: &Release) -> Option<i64> {
+pub(crate) fn time_of(release: &Release) -> Option<i64> {
     Timestamp::parse(&release.author.time).ok().map(Timestamp::seconds)
 }
 

@@ -1,13 +1,14 @@
 //! The samples, and their bytes in the file of a day. No IO.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use isopod_app_api::timeline::TimelineEvent;
 use isopod_base::varint;
 use isopod_log_archive::frames::{self, put_field, take_field};
 
-use crate::DAY_S;
+use crate::{DAY_S, MINUTE_S};
 
 /// The name under which the events of the whole server are stored. No application has it.
 pub const SITE: &str = "";
@@ -21,6 +22,16 @@ const TRAFFIC: u8 = 2;
 const USAGE: u8 = 3;
 const SIZE: u8 = 4;
 const EVENT: u8 = 5;
+const FAILURES: u8 = 6;
+const CLIENT_ERRORS: u8 = 7;
+/// The kinds of failed requests that one sample keeps of an application. A scanner invents any number.
+const FAILURE_KINDS_MAX: usize = 10;
+
+/// Returns the name under which a node stores its share of a cluster's application.
+#[must_use]
+pub fn name_on_cluster(namespace: &str, project: &str) -> String {
+    format!("{namespace}/{project}")
+}
 
 /// One measurement. Several of one minute add up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +47,10 @@ pub enum Sample<'a> {
         /// The number of responses in each class of latency, by the class's upper bound in milliseconds.
         latencies: Vec<(u64, u64)>,
     },
+    /// The number of responses on a domain to which the application gave a status from 400 to 499.
+    ClientErrors(&'a str, u64),
+    /// The description of some failed requests, and their number.
+    Failures(&'a str, u64),
     /// A service's use of resources.
     Usage(&'a str, Usage),
     /// The size of a volume.
@@ -77,11 +92,22 @@ pub(crate) struct Section<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
+/// A stored sample.
+pub(crate) struct Entry<'a> {
+    /// All of its bytes.
+    pub(crate) bytes: &'a [u8],
+    /// Its second of the day.
+    pub(crate) second: i64,
+    kind: u8,
+    text: &'a [u8],
+    numbers: &'a [u8],
+}
+
 impl Batch {
     /// Adds a sample. A batch that could not be stored for hours keeps its first samples, which show how
     /// the trouble began.
     pub fn push(&mut self, application: &str, time_s: i64, sample: &Sample<'_>) {
-        if self.bytes >= BATCH_BYTES_MAX {
+        if self.bytes >= BATCH_BYTES_MAX || matches!(sample, Sample::ClientErrors(_, 0)) {
             return;
         }
         let day = self.days.entry(time_s.div_euclid(DAY_S)).or_default();
@@ -95,16 +121,35 @@ impl Batch {
     pub fn push_event(&mut self, application: &str, event: TimelineEvent) {
         self.push(application, event.time_s, &Sample::Event(event));
     }
+
+    /// Adds the most frequent kinds of some failed requests. Each is an application's name, a time and a
+    /// description.
+    pub fn push_failures<'a>(&mut self, all: impl IntoIterator<Item = (&'a str, i64, &'a str)>) {
+        let mut minutes = BTreeMap::<_, BTreeMap<_, (i64, u64)>>::new();
+        for (application, time_s, text) in all {
+            let kinds = minutes.entry((application, time_s.div_euclid(MINUTE_S))).or_default();
+            kinds.entry(text).or_insert((time_s, 0)).1 += 1;
+        }
+        for ((application, _), kinds) in minutes {
+            let mut kinds = Vec::from_iter(kinds);
+            kinds.sort_by_key(|(_, (_, count))| Reverse(*count));
+            for (text, (time_s, count)) in kinds.into_iter().take(FAILURE_KINDS_MAX) {
+                self.push(application, time_s, &Sample::Failures(text, count));
+            }
+        }
+    }
 }
 
 impl<'a> Sample<'a> {
-    fn encode(&self, second: u64, output: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, second: u64, output: &mut Vec<u8>) {
         let (kind, text, numbers): (u8, Cow<'_, str>, Vec<u64>) = match self {
             Self::Counted => (COUNTED, "".into(), Vec::new()),
             Self::Traffic { domain, errors, latencies } => {
                 let classes = latencies.iter().flat_map(|(bound_ms, count)| [*bound_ms, *count]);
                 (TRAFFIC, (*domain).into(), std::iter::once(*errors).chain(classes).collect())
             }
+            Self::ClientErrors(domain, count) => (CLIENT_ERRORS, (*domain).into(), vec![*count]),
+            Self::Failures(text, count) => (FAILURES, (*text).into(), vec![*count]),
             Self::Usage(service, Usage { span_ms, cpu_ms, memory_kib, restarts }) => {
                 (USAGE, (*service).into(), vec![*span_ms, *cpu_ms, *memory_kib, *restarts])
             }
@@ -134,6 +179,8 @@ impl<'a> Sample<'a> {
                 let latencies = std::iter::from_fn(|| Some((next()?, next()?))).collect();
                 Self::Traffic { domain: text, errors, latencies }
             }
+            CLIENT_ERRORS => Self::ClientErrors(text, next()?),
+            FAILURES => Self::Failures(text, next()?),
             USAGE => Self::Usage(
                 text,
                 Usage { span_ms: next()?, cpu_ms: next()?, memory_kib: next()?, restarts: next()? },
@@ -172,14 +219,20 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Returns the samples among some entries, each with its second of the day.
-pub(crate) fn decode(mut entries: &[u8]) -> impl Iterator<Item = (i64, Sample<'_>)> {
-    let all = std::iter::from_fn(move || {
-        let kind = *entries.split_off_first()?;
-        let second = u32::try_from(varint::take(&mut entries).ok()?).ok()?;
-        let text = take_field(&mut entries)?;
-        let numbers = take_field(&mut entries)?;
-        Some(Sample::decode(kind, text, numbers).map(|sample| (second.into(), sample)))
-    });
-    all.flatten()
+impl<'a> Entry<'a> {
+    /// Returns the entries in the bytes of a section.
+    pub(crate) fn all_in(mut rest: &'a [u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let start = rest;
+            let kind = *rest.split_off_first()?;
+            let second = u32::try_from(varint::take(&mut rest).ok()?).ok()?.into();
+            let text = take_field(&mut rest)?;
+            let numbers = take_field(&mut rest)?;
+            Some(Self { bytes: &start[..start.len() - rest.len()], kind, second, text, numbers })
+        })
+    }
+
+    pub(crate) fn sample(&self) -> Option<Sample<'a>> {
+        Sample::decode(self.kind, self.text, self.numbers)
+    }
 }

@@ -1,19 +1,21 @@
 //! Adds samples up into the steps of a timeline. No IO.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use isopod_app_api::timeline::{
-    DomainSeries, ServiceSeries, Timeline, TimelineEvent, TimelineEventKind, VolumeSeries,
+    DomainSeries, FailedRequests, ServiceSeries, Timeline, TimelineEvent, TimelineEventKind,
+    VolumeSeries,
 };
 
-use crate::sample::{Section, decode};
-use crate::{DAY_S, HOUR_S, MINUTE_S, SITE, Sample, Usage};
+use crate::{DAY_S, HOUR_S, MINUTE_S, Sample, Usage};
 
 /// The lengths of a step, in minutes. Each divides a day.
 const STEPS: [i64; 11] = [1, 2, 5, 10, 15, 30, 60, 120, 240, 720, 1440];
 /// The time for which a volume's last size stands. Sizes are measured more often than that.
 const SIZE_LIFE_S: i64 = 6 * HOUR_S;
 const EVENTS_MAX: usize = 1000;
+const FAILURE_KINDS_PER_STEP_MAX: usize = 5;
 /// Each channel notes an alert, and a slow one does so later.
 const ALERT_REPEAT_S: i64 = 2 * MINUTE_S;
 
@@ -26,27 +28,36 @@ pub struct Range {
 }
 
 /// A timeline that is being added up.
-pub struct Series<'a> {
-    application: &'a str,
+pub(crate) struct Series {
     range: Range,
-    /// The time at which an earlier application of this name was deleted.
-    pub(crate) deleted_s: Option<i64>,
     is_counted: Vec<bool>,
     domains: BTreeMap<String, Vec<Responses>>,
     services: BTreeMap<String, Vec<Option<Usage>>>,
     /// The sizes by their times.
     volumes: BTreeMap<String, BTreeMap<i64, u64>>,
+    /// By the index of their step, and their description.
+    failures: BTreeMap<usize, BTreeMap<String, FailedRequests>>,
     events: Vec<TimelineEvent>,
 }
 
 #[derive(Clone, Default)]
 struct Responses {
     errors: u64,
+    client_errors: u64,
     /// The numbers by the upper bounds of their classes, in ascending order.
     latencies: Vec<(u64, u64)>,
 }
 
 impl Range {
+    /// One step that has every time.
+    pub const ALL: Self = Self { start_s: -(1 << 48), step_s: 1 << 49, count: 1 };
+
+    /// Returns its first and its last second.
+    #[must_use]
+    pub fn bounds_s(self) -> (i64, i64) {
+        (self.start_s, self.time_of(self.count) - 1)
+    }
+
     /// Returns the finest steps that cover both times, and of which there are at most `points`.
     #[must_use]
     pub fn fitting(since_s: i64, until_s: i64, points: usize) -> Option<Self> {
@@ -85,36 +96,20 @@ impl Range {
     }
 }
 
-impl<'a> Series<'a> {
-    /// Begins an application's timeline.
-    #[must_use]
-    pub fn new(application: &'a str, range: Range) -> Self {
+impl Series {
+    pub(crate) fn new(range: Range) -> Self {
         Self {
-            application,
             range,
-            deleted_s: None,
             is_counted: vec![false; range.count],
             domains: BTreeMap::new(),
             services: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            failures: BTreeMap::new(),
             events: Vec::new(),
         }
     }
 
-    /// Adds the bytes of a day's file.
-    pub fn add_day(&mut self, day: i64, file: &[u8]) {
-        let names = [self.application, SITE];
-        for section in Section::all_in(file).filter(|it| names.contains(&it.application)) {
-            for (second, sample) in decode(&section.entries()) {
-                let time_s = day * DAY_S + second;
-                if section.application == SITE || Some(time_s) > self.deleted_s {
-                    self.add(time_s, sample);
-                }
-            }
-        }
-    }
-
-    fn add(&mut self, time_s: i64, sample: Sample<'_>) {
+    pub(crate) fn add(&mut self, time_s: i64, sample: Sample<'_>) {
         let count = self.range.count;
         match (sample, self.range.index_of(time_s)) {
             (Sample::Size { volume, bytes }, _) => {
@@ -126,6 +121,16 @@ impl<'a> Series<'a> {
                 self.is_counted[index] = true;
                 let steps = entry(&mut self.domains, domain, || vec![Responses::default(); count]);
                 steps[index].add(errors, &latencies);
+            }
+            (Sample::ClientErrors(domain, number), Some(index)) => {
+                let steps = entry(&mut self.domains, domain, || vec![Responses::default(); count]);
+                steps[index].client_errors = steps[index].client_errors.saturating_add(number);
+            }
+            (Sample::Failures(text, number), Some(index)) => {
+                let new = || FailedRequests { time_s, text: text.to_owned(), count: 0 };
+                let sum = entry(self.failures.entry(index).or_default(), text, new);
+                sum.time_s = sum.time_s.min(time_s);
+                sum.count = sum.count.saturating_add(number);
             }
             (Sample::Usage(service, usage), Some(index)) => {
                 let steps = entry(&mut self.services, service, || vec![None; count]);
@@ -139,10 +144,8 @@ impl<'a> Series<'a> {
         }
     }
 
-    /// Returns the timeline.
-    #[must_use]
-    pub fn finish(self) -> Timeline {
-        let Self { range, is_counted, domains, services, volumes, events, .. } = self;
+    pub(crate) fn finish(self) -> Timeline {
+        let Self { range, is_counted, domains, services, volumes, failures, events } = self;
         let domains = domains.into_iter().map(|(name, steps)| {
             let counted = |value: fn(&Responses) -> u64| {
                 steps.iter().zip(&is_counted).map(|(step, is)| is.then(|| value(step))).collect()
@@ -152,6 +155,7 @@ impl<'a> Series<'a> {
                 name,
                 requests: counted(Responses::count),
                 errors: counted(|step| step.errors),
+                client_errors: counted(|step| step.client_errors),
                 p50_ms: percentile(0.5),
                 p95_ms: percentile(0.95),
                 p99_ms: percentile(0.99),
@@ -179,6 +183,12 @@ impl<'a> Series<'a> {
             VolumeSeries { name, size_bytes: (0..range.count).map(last).collect() }
         });
 
+        let failed_requests = failures.into_values().flat_map(|kinds| {
+            let mut kinds = Vec::from_iter(kinds.into_values());
+            kinds.sort_by_key(|kind| Reverse(kind.count));
+            kinds.into_iter().take(FAILURE_KINDS_PER_STEP_MAX)
+        });
+
         let mut gaps = Vec::new();
         Timeline {
             step_s: range.step_s,
@@ -187,6 +197,7 @@ impl<'a> Series<'a> {
             services: services.collect(),
             volumes: volumes.filter(|it| it.size_bytes.iter().any(Option::is_some)).collect(),
             events: select(events, &mut gaps),
+            failed_requests: failed_requests.collect(),
             gaps,
         }
     }

@@ -1,6 +1,6 @@
 //! The files of the days, which all applications share: one write and one sync a minute serve them all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -11,7 +11,7 @@ use isopod_base::files;
 use isopod_log_archive::frames;
 
 use crate::sample::{DAY_BYTES_MAX, Section};
-use crate::{Batch, DAY_S, Range, Series};
+use crate::{Batch, DAY_S, Excerpt, Range, SITE};
 
 const DIRECTORY: &str = "timeline-v1";
 /// The file with a line `NAME SECONDS` for each application that was deleted.
@@ -59,16 +59,61 @@ impl Store {
     /// # Errors
     /// Fails if a file cannot be read.
     pub fn timeline(&self, application: &str, range: Range) -> io::Result<Timeline> {
-        let mut series = Series::new(application, range);
-        series.deleted_s = self.deletions()?.remove(application);
+        Ok(self.excerpt(application, range)?.timeline(range))
+    }
+
+    /// Returns an application's entries on the days of a range, with those of the whole server.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read.
+    pub fn excerpt(&self, application: &str, range: Range) -> io::Result<Excerpt> {
+        let (mut own, mut of_site) = (Excerpt::default(), Excerpt::default());
+        let mut file = Vec::new();
         for (day, path) in self.days()?.into_iter().filter(|(day, _)| range.needs_day(*day)) {
-            match std::fs::read(path) {
-                // It has expired just now.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                file => series.add_day(day, &file?),
+            frames::read_into(&mut file, &path)?;
+            for section in Section::all_in(&file) {
+                match section.application {
+                    SITE => of_site.add_section(day, &section),
+                    name if name == application => own.add_section(day, &section),
+                    _ => {}
+                }
             }
         }
-        Ok(series.finish())
+
+        if let Some(deleted_s) = self.deletions()?.get(application) {
+            own.drop_until(*deleted_s);
+        }
+        own.add(of_site);
+        Ok(own)
+    }
+
+    /// Stores the entries that an application had elsewhere, apart from those that are here already.
+    ///
+    /// # Errors
+    /// Fails if the disk is full.
+    pub fn import(&self, application: &str, imported: &Excerpt) -> io::Result<()> {
+        let _lock = self.lock()?;
+        let mut deletions = self.deletions()?;
+        let deleted_s = deletions.remove(application);
+
+        // The deletion of a namesake would hide the imported entries too, so its own are erased first.
+        let mut days = BTreeSet::from_iter(imported.0.keys().copied());
+        days.extend(self.days()?.into_keys().filter(|_| deleted_s.is_some()));
+        for day in days {
+            let mut file = Vec::new();
+            let path = self.directory.join(day.to_string());
+            frames::read_into(&mut file, &path)?;
+
+            let mut own = Excerpt::default();
+            own.add_day(application, day, &file);
+            deleted_s.into_iter().for_each(|time_s| own.drop_until(time_s));
+            own.unite(&Excerpt(
+                imported.0.range(day..=day).map(|(_, it)| (day, it.clone())).collect(),
+            ));
+            let entries = own.0.remove(&day).unwrap_or_default();
+            rewrite(&path, &file, Some((application, &entries)))?;
+        }
+        if deleted_s.is_some() { self.save_deletions(&deletions) } else { Ok(()) }
     }
 
     /// Hides all that a deleted application has stored, so that a new one of its name does not inherit it.
@@ -81,7 +126,10 @@ impl Store {
         let mut deletions = self.deletions()?;
         deletions.retain(|_, time_s| *time_s >= first_day * DAY_S);
         deletions.insert(application.to_owned(), now_s);
+        self.save_deletions(&deletions)
+    }
 
+    fn save_deletions(&self, deletions: &BTreeMap<String, i64>) -> io::Result<()> {
         let lines = deletions.iter().map(|(name, time_s)| format!("{name} {time_s}\n"));
         let bytes = String::from_iter(lines).into_bytes();
         let path = self.directory.join(DELETED_FILE);
@@ -205,16 +253,27 @@ fn compress(path: &Path) -> io::Result<()> {
     if Section::all_in(&file).all(|section| section.is_compressed) {
         return Ok(());
     }
+    rewrite(path, &file, None)
+}
+
+/// Writes a day's file compressed. `replaced` is an application, and all entries that it has from now on.
+fn rewrite(path: &Path, file: &[u8], replaced: Option<(&str, &[u8])>) -> io::Result<()> {
     let mut applications = BTreeMap::<_, Vec<_>>::new();
-    for section in Section::all_in(&file) {
+    for section in Section::all_in(file) {
         applications.entry(section.application).or_default().push(section);
+    }
+    if let Some((application, bytes)) = replaced {
+        applications
+            .insert(application, vec![Section { application, is_compressed: false, bytes }]);
     }
 
     let mut compressed = Vec::new();
     for (application, sections) in applications {
-        let entries = Vec::from_iter(sections.iter().map(Section::entries)).concat();
+        let bytes = &match &sections[..] {
+            [only] if only.is_compressed => only.bytes.to_vec(),
+            _ => frames::compress(&Vec::from_iter(sections.iter().map(Section::entries)).concat())?,
+        };
         let mut payload = Vec::new();
-        let bytes = &frames::compress(&entries)?;
         Section { application, is_compressed: true, bytes }.encode(&mut payload);
         compressed.extend(frames::encode(&payload));
     }

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use isopod_app::{Application, Author, Outcome, Release};
 use isopod_app_api::timeline::{Timeline, TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
-use isopod_log_archive::{Matches, Query, frames};
+use isopod_log_archive::{Archive, Block, Mask, Matches, Query, Source, frames};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
+use super::releases::{error_end, error_rise, is_judged};
 use super::*;
 
 struct Fixture {
@@ -319,6 +320,97 @@ fn a_new_application_inherits_nothing_from_a_deleted_namesake() {
 }
 
 #[test]
+fn a_past_that_moves_there_and_back_counts_once() {
+    let [old, new] = [Fixture::new(), Fixture::new()];
+    let print = |fixture: &Fixture, id: &str| {
+        let mut block =
+            Block::new(Source { service: "web".into(), id: id.into(), ..Source::default() });
+        block.push(Timestamp::default(), false, id.as_bytes());
+        let archive = Archive::on_engine(fixture.root.path(), "shop");
+        archive.append(&block, &Mask::default(), Timestamp::default()).unwrap();
+    };
+    let carry = |from: &Fixture, to: &Fixture| {
+        let mut stream = Vec::new();
+        transfer::send(from.root.path(), "shop", &mut stream).unwrap();
+        assert!(
+            transfer::receive(to.root.path(), "shop", &mut &stream[..stream.len() - 1]).is_err()
+        );
+        transfer::receive(to.root.path(), "shop", &mut &stream[..]).unwrap();
+        let lines =
+            Archive::on_engine(to.root.path(), "shop").search(&Query::default()).unwrap().lines;
+        (to.requests(), lines.len())
+    };
+
+    // Two samples may be equal, and the target may have had a namesake.
+    for _ in 0..2 {
+        old.store.append(&mut batch(0, 1)).unwrap();
+    }
+    print(&old, "first");
+    new.store.append(&mut batch(10, 1000)).unwrap();
+    new.store.note("blog", TimelineEvent::default()).unwrap();
+    new.store.forget("shop", 20).unwrap();
+    assert_eq!(carry(&old, &new), (2, 1));
+    assert_eq!(new.store.timeline("blog", Range::ALL).unwrap().events.len(), 1);
+
+    new.store.append(&mut batch(60, 10)).unwrap();
+    print(&new, "second");
+    assert_eq!(carry(&new, &old), (12, 2));
+}
+
+#[test]
+fn the_shares_of_nodes_add_up_and_a_copy_of_them_does_not() {
+    let nodes = [Fixture::new(), Fixture::new()];
+    let gather = || {
+        let mut shares = transfer::Shares::default();
+        for node in &nodes {
+            shares
+                .add(&transfer::share(node.root.path(), "a", "shop", Range::ALL).unwrap())
+                .unwrap();
+        }
+        shares.finish(&[("my-web-1a2b3c".to_owned(), "my_web".to_owned())].into())
+    };
+    for node in &nodes {
+        let mut batch = Batch::default();
+        batch.push("a/shop", 0, &traffic(1, 0, 10));
+        batch.push(
+            "a/shop",
+            0,
+            &Sample::Usage(
+                "my-web-1a2b3c",
+                Usage { span_ms: 60_000, cpu_ms: 6000, memory_kib: 1, restarts: 1 },
+            ),
+        );
+        batch.push("other/shop", 0, &traffic(100, 0, 10));
+        node.store.append(&mut batch).unwrap();
+    }
+    nodes[0].store.import("shop", &gather()).unwrap();
+
+    let Timeline { domains, services, .. } = gather().timeline(Range::by_minute(0, 0));
+    assert_eq!(domains[0].requests, [Some(2)]);
+    let [service] = &services[..] else { panic!("{services:?}") };
+    assert_eq!((&*service.name, service.restarts[0]), ("my_web", Some(2)));
+    assert_eq!((service.cpu_cores[0], service.memory_bytes[0]), (Some(0.2), Some(2048)));
+}
+
+#[test]
+fn a_period_has_its_failed_requests_by_kind() {
+    let mut batch = Batch::default();
+    let failures =
+        [(10, "500 GET /old"), (4000, "502 GET /"), (4001, "500 PUT /pay"), (4090, "500 PUT /pay")];
+    batch.push_failures(failures.map(|(time_s, text)| ("shop", time_s, text)));
+    for time_s in [4000, 4090] {
+        batch.push("shop", time_s, &traffic(10, 2, 10));
+        batch.push("shop", time_s, &Sample::ClientErrors("a.test", 0));
+    }
+
+    let found =
+        compare(&Excerpt::of_batch(&batch, "shop").timeline(Range::by_minute(0, 5000)), 4000);
+    let kinds =
+        Vec::from_iter(found.failed_requests.iter().map(|it| (it.time_s, &*it.text, it.count)));
+    assert_eq!(kinds, [(4001, "500 PUT /pay", 2), (4000, "502 GET /", 1)]);
+}
+
+#[test]
 fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
     let lines = |texts: &[&str]| {
         let stamp = |(index, text)| format!("2030-01-01T00:00:{index:02}Z stdout {text}\n");
@@ -337,7 +429,14 @@ fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
         "[c3d4] ERROR no column total",
     ]);
 
-    let new = new_lines(&before, &period);
+    // The lines of an earlier outage are shown again, after those that are new altogether.
+    let after_outage = new_lines(&before, &period, &[before[0].time.seconds()].into());
+    assert_eq!(
+        Vec::from_iter(after_outage.iter().map(|(line, _)| *line)),
+        [3, 2, 1, 0].map(|it| &period[it])
+    );
+
+    let new = new_lines(&before, &period, &[].into());
     let found = Vec::from_iter(
         new.iter().map(|(line, count)| (str::from_utf8(&line.text).unwrap(), *count)),
     );
@@ -359,8 +458,9 @@ fn a_changed_byte_behind_a_right_checksum_crashes_no_reader() {
     {
         let mut changed = payload.to_vec();
         changed[index] = byte;
-        let mut series = Series::new("shop", Range::by_minute(0, 599));
-        series.add_day(0, &frames::encode(&changed));
-        assert!(series.finish().domains.iter().all(|domain| domain.requests.len() == 10));
+        let mut excerpt = Excerpt::default();
+        excerpt.add_day("shop", 0, &frames::encode(&changed));
+        let timeline = excerpt.timeline(Range::by_minute(0, 599));
+        assert!(timeline.domains.iter().all(|domain| domain.requests.len() == 10));
     }
 }

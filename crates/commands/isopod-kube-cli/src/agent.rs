@@ -167,6 +167,18 @@ pub(crate) fn engine_exec_root() -> PathBuf {
     std::env::var_os("ISOPOD_EXEC_ROOT").map_or("/run/isopod".into(), PathBuf::from)
 }
 
+/// Returns the data root of this machine's engine, which need not run yet.
+pub(crate) fn engine_data_root() -> PathBuf {
+    // The engine reports a file of settings that it cannot read.
+    let configured = || {
+        let json = std::fs::read("/etc/isopod/daemon.json").ok()?;
+        let settings: serde_json::Value = serde_json::from_slice(&json).ok()?;
+        settings["data-root"].as_str().map(Into::into)
+    };
+    let named = std::env::var_os("ISOPOD_DATA_ROOT").or_else(configured);
+    named.filter(|path| !path.is_empty()).map_or("/var/lib/isopod".into(), PathBuf::from)
+}
+
 /// Returns the file through which `kube-network` sees that the agent has stopped.
 pub(crate) fn renewal_file() -> PathBuf {
     engine_exec_root().join("node-lease.json")
@@ -188,6 +200,7 @@ pub(crate) fn options(flags: &Parsed) -> Result<Options> {
     options.renewal_file = Some(renewal_file());
     options.ingress_socket =
         Some(data.join(crate::network::INGRESS_DIRECTORY).join(isopod_kube_addons::INGRESS_SOCKET));
+    options.engine_data_root = Some(engine_data_root());
     options.node_ips = node_ips;
     options.external_ips = process::addresses(flags, "node-external-ip")?;
     options.internal_names = process::split(flags, "node-internal-dns");

@@ -71,6 +71,7 @@ impl Machine<'_> {
             Err(error) = self.run_releases(&kubeconfig), if self.role == Role::Server => error,
             Err(error) = self.run_migrations(), if self.role == Role::Server => error,
             Err(error) = self.run_upkeep(), if self.role == Role::Server => error,
+            never = isopod_app_cluster::timeline::attend(self.client, crate::agent::engine_data_root()), if self.role == Role::Server => match never {},
             Err(error) = self.detect_losses() => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,

@@ -110,6 +110,7 @@ pub(crate) fn edge_options(flags: &Parsed) -> Result<EdgeOptions> {
         uses_external_ips: flags.on("flannel-external-ip"),
         directory: Some(data_directory(flags)?.join(INGRESS_DIRECTORY)),
         engine_exec_root: Some(crate::agent::engine_exec_root()),
+        engine_data_root: Some(crate::agent::engine_data_root()),
         // Only a server or an agent, which supervises this process, passes a pid file.
         dns_holder: flags.given("pid-file").then(std::os::unix::process::parent_id),
     })

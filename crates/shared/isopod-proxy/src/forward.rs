@@ -25,6 +25,7 @@ use crate::hold::Hold;
 use crate::interim::Interim;
 use crate::server::Session;
 use crate::table::{ActiveRoute, Table};
+use crate::traffic::Outcome;
 use crate::upload::UploadError;
 use crate::upstream::{Connection, Failure, Progress, Reply, Target};
 use crate::{Body, Cause, Protocol, body_of, compress, forward_auth, probe};
@@ -33,6 +34,8 @@ use crate::{Body, Cause, Protocol, body_of, compress, forward_auth, probe};
 const ENDPOINTS_TRIED_MAX: usize = 4;
 /// The times that a repeatable request is sent.
 const SENDS_MAX: usize = 4;
+/// The cause of a failure in which the proxy had no part.
+pub(crate) const SENT_BY_BACKEND: &str = "the backend itself sent the status";
 
 impl Session {
     /// Answers a request. At `debug`, all lines about it carry a random id.
@@ -122,9 +125,10 @@ impl Session {
 
         let cached =
             active.route.compresses.then(|| compress::restore_tags(&mut exchange.head.headers));
+        let pending = (!is_probe).then(|| active.state.traffic.begin(began));
         let result = self.forward(active, &mut exchange, &mut delivery.request).await;
-        if !is_probe {
-            self.count_outcome(active, &exchange, &result, began, delivery);
+        if let Some(mut pending) = pending {
+            pending.outcome = self.count_outcome(active, &exchange, &result, began, delivery);
         }
         record_route(delivery, active, &exchange);
 
@@ -152,7 +156,7 @@ impl Session {
         result: &Result<Response<Body>, Refusal>,
         began: Instant,
         delivery: &mut Delivery,
-    ) {
+    ) -> Outcome {
         let fault = match result {
             Ok(response) => response.status().is_server_error().then_some(Fault::ServerError),
             Err(Refusal::Incident(incident)) => Some(incident.fault),
@@ -160,7 +164,6 @@ impl Session {
         };
         let now_ms = now_ms();
         active.state.count(fault, now_ms);
-        active.state.traffic.count(fault.is_some(), began.elapsed());
 
         if let Some(has_failed) = has_path_failed(result) {
             let method = exchange.head.method.as_str();
@@ -173,6 +176,11 @@ impl Session {
         }
         if let Some(fault) = fault {
             self.log_failure(active, exchange, fault, result, began, delivery);
+            return Outcome::Error;
+        }
+        match result {
+            Ok(response) if response.status().is_client_error() => Outcome::ClientError,
+            _ => Outcome::Other,
         }
     }
 
@@ -382,7 +390,7 @@ impl Session {
             Ok(response) => {
                 let backend =
                     exchange.backend.map(|address| address.to_string()).unwrap_or_default();
-                (response.status(), format!("{backend}: the backend itself sent the status"))
+                (response.status(), format!("{backend}: {SENT_BY_BACKEND}"))
             }
         };
 

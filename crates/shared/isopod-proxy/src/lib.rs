@@ -82,7 +82,7 @@ pub use selector::{Expression, RequestView, Selector, Share, ValueMatch, covers_
 pub use server::Proxy;
 pub use settings::SettingError;
 pub use sticky::StickyCookie;
-pub use traffic::{LATENCY_BOUNDS_MS, Traffic};
+pub use traffic::Traffic;
 pub use worker::{Port, Supervisor, run_worker};
 
 /// Any error.

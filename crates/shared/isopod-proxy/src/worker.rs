@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::failing_paths::{FailingPath, REQUEST_BYTES_MAX};
 use crate::health::{Fault, Health, Limit, RouteHealth};
+use crate::parent::TrafficTotals;
 use crate::{Config, PROBE_TIMEOUT, Probe, Proxy, Route, Traffic, admission, traffic};
 
 /// The time that downloads and WebSockets get once the parent has gone.
@@ -66,6 +67,8 @@ pub struct Supervisor {
     running: Option<Running>,
     /// The counts that were taken from the worker and not yet from here. `None` until someone asks.
     traffic: Option<BTreeMap<(String, String), Traffic>>,
+    /// The sums of all counts, for a reader that may miss a report.
+    totals: BTreeMap<(String, String), Traffic>,
 }
 
 #[derive(Debug)]
@@ -81,7 +84,7 @@ impl Supervisor {
     /// Creates a handle without a worker. If `launch` starts a process, that process must call
     /// [`run_worker`].
     pub fn new(launch: Launch) -> Self {
-        Self { launch, running: None, traffic: None }
+        Self { launch, running: None, traffic: None, totals: BTreeMap::new() }
     }
 
     /// Puts a configuration into effect.
@@ -160,15 +163,31 @@ impl Supervisor {
         Ok(self.traffic.replace(BTreeMap::new()).unwrap_or_default())
     }
 
+    /// Returns the responses of each route since this handle was made. A worker that gives no counts
+    /// keeps them for the next call.
+    pub async fn total_traffic(&mut self) -> TrafficTotals {
+        if self.running.is_some()
+            && let Err(error) = self.gather_traffic().await
+        {
+            tracing::debug!(%error, "cannot read the counts of responses");
+        }
+        let routes = self.totals.iter().map(|(key, traffic)| (key.clone(), *traffic));
+        TrafficTotals { counter: std::process::id(), routes: routes.collect() }
+    }
+
     async fn gather_traffic(&mut self) -> io::Result<()> {
         let keys = Vec::from_iter(self.running()?.config.routes.iter().map(traffic_key));
         let stream = self.ask(&Message::Traffic).await?;
         let numbers = read_numbers(stream, traffic::NUMBERS * keys.len(), ANSWER_TIMEOUT).await?;
 
         let traffic = self.traffic.get_or_insert_default();
+        let present = BTreeSet::from_iter(&keys);
+        self.totals.retain(|key, _| present.contains(key));
         for (key, numbers) in keys.into_iter().zip(numbers.as_chunks().0) {
             if numbers.iter().any(|number| *number > 0) {
-                traffic.entry(key).or_default().add(*numbers);
+                let new = Traffic::of(*numbers);
+                traffic.entry(key.clone()).or_default().add(&new);
+                self.totals.entry(key).or_default().add(&new);
             }
         }
         Ok(())

@@ -19,6 +19,7 @@ pub(super) mod removal;
 mod request;
 mod review;
 pub(super) mod rollout;
+pub mod timeline;
 pub mod trash;
 mod up;
 pub(super) mod upkeep;

@@ -332,6 +332,10 @@ impl Driver<'_> {
             self.engine.apps().set_place(&plan.project, Place::Engine).await?;
             let record = apps::request("move", Operation::Record(None));
             self.engine.apps().run(&plan.project, &record).await?;
+            let (namespace, name) = (&plan.namespace, &plan.project);
+            notes.extend(
+                compose::timeline::copy_to_engine(self.client, &self.engine, namespace, name).await,
+            );
         }
 
         if !pages.is_empty() {

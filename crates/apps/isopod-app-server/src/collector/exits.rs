@@ -1,4 +1,4 @@
-//! Crashes, restarts, kills for memory, failing health checks and the ends of jobs, from the engine's events.
+//! Crashes, restarts, kills for memory, failing health checks, stops and the ends of jobs, from the engine's events.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
@@ -20,6 +20,8 @@ const REPLAY_S: i64 = 5 * 60;
 const EVENTS_PER_SERVICE_MAX: usize = 6;
 /// A program may outlast its stop signal, or take it for a reload. An exit after this long is its own.
 const STOP_S_MAX: i64 = 15 * 60;
+/// Releases stop containers, and checkpoints pause them, for less than this.
+const HALT_S_MIN: i64 = 20;
 const SIGKILL: &str = "9";
 
 /// What has happened since the last sample.
@@ -36,6 +38,15 @@ struct State {
     signaled_s: Option<i64>,
     has_exited_unasked: bool,
     is_unhealthy: bool,
+    halt: Option<Halt>,
+}
+
+/// A stop or a pause that someone has asked for.
+struct Halt {
+    service: ServiceKey,
+    /// Its beginning.
+    event: TimelineEvent,
+    is_noted: bool,
 }
 
 /// Notes the engine's events until their stream ends.
@@ -43,7 +54,9 @@ pub(super) async fn follow(engine: &Client, exits: &Mutex<Exits>) -> Result<()> 
     let mut filters = Filters::default();
     filters.add("type", "container");
     filters.add("label", labels::PROJECT);
-    for action in ["start", "kill", "die", "oom", "health_status", "destroy"] {
+    for action in
+        ["start", "kill", "die", "oom", "health_status", "destroy", "pause", "unpause", "update"]
+    {
         filters.add("event", action);
     }
 
@@ -58,13 +71,26 @@ pub(super) async fn follow(engine: &Client, exits: &Mutex<Exits>) -> Result<()> 
 }
 
 impl Exits {
-    /// Returns the events with their applications' names, and the numbers of restarts.
-    pub(super) fn take(&mut self) -> (Vec<(String, TimelineEvent)>, BTreeMap<ServiceKey, u64>) {
+    /// Returns the numbers of restarts.
+    pub(super) fn take_restarts(&mut self) -> BTreeMap<ServiceKey, u64> {
+        std::mem::take(&mut self.restarts)
+    }
+
+    /// Returns the events with their applications' names.
+    pub(super) fn take(&mut self, now_s: i64) -> Vec<(String, TimelineEvent)> {
+        for halt in self.containers.values_mut().filter_map(|state| state.halt.as_mut()) {
+            if now_s - halt.event.time_s >= HALT_S_MIN
+                && !std::mem::replace(&mut halt.is_noted, true)
+            {
+                self.events.entry(halt.service.clone()).or_default().push(halt.event.clone());
+            }
+        }
+
         let events =
             std::mem::take(&mut self.events).into_iter().flat_map(|((name, _), events)| {
                 events.into_iter().map(move |event| (name.clone(), event))
             });
-        (events.collect(), std::mem::take(&mut self.restarts))
+        events.collect()
     }
 
     /// An earlier server may have seen a replayed event. A reader drops its second copy, but a second
@@ -80,12 +106,36 @@ impl Exits {
         let is_scheduled = !attribute(SCHEDULE_LABEL).is_empty();
         let state = self.containers.entry(event.actor.id.clone()).or_default();
 
+        let describe = |kind, is_problem, predicate: &str| TimelineEvent {
+            time_s: event.time,
+            kind,
+            text: format!("{service}-{} {predicate}", attribute(labels::NUMBER)),
+            is_problem,
+            service: Some(service.to_owned()),
+            ..TimelineEvent::default()
+        };
+        let halt = |predicate| {
+            let event = describe(Kind::Action, false, predicate);
+            (!is_scheduled).then(|| Halt { service: key.clone(), event, is_noted: false })
+        };
+
         let (kind, is_problem, predicate) = match event.action.as_str() {
-            "start" => {
+            "start" | "unpause" => {
                 if std::mem::take(&mut state.has_exited_unasked) && !is_scheduled && !is_replayed {
-                    *self.restarts.entry(key).or_default() += 1;
+                    *self.restarts.entry(key.clone()).or_default() += 1;
                 }
-                return;
+                let halt =
+                    state.halt.take().filter(|it| event.time - it.event.time_s >= HALT_S_MIN);
+                let Some(Halt { event: beginning, is_noted, .. }) = halt else { return };
+                self.events
+                    .entry(key.clone())
+                    .or_default()
+                    .extend((!is_noted).then_some(beginning));
+                (Kind::Action, false, "runs again".to_owned())
+            }
+            "pause" => return state.halt = halt("was paused"),
+            "update" => {
+                (Kind::Action, false, "got other limits or another restart policy".to_owned())
             }
             // A stop begins with another signal, so SIGKILL alone is as sudden as a crash.
             "kill" if attribute("signal") != SIGKILL => return state.signaled_s = Some(event.time),
@@ -93,7 +143,7 @@ impl Exits {
                 let signaled_s = state.signaled_s.take();
                 state.has_exited_unasked = signaled_s.is_none_or(|it| event.time - it > STOP_S_MAX);
                 match (attribute("exitCode"), is_scheduled) {
-                    _ if !state.has_exited_unasked => return,
+                    _ if !state.has_exited_unasked => return state.halt = halt("was stopped"),
                     ("0", false) => return,
                     ("0", true) => {
                         (Kind::Job, false, format!("ran for {} s", attribute("execDuration")))
@@ -115,14 +165,7 @@ impl Exits {
 
         let events = self.events.entry(key).or_default();
         if events.len() < EVENTS_PER_SERVICE_MAX {
-            events.push(TimelineEvent {
-                time_s: event.time,
-                kind,
-                text: format!("{service}-{} {predicate}", attribute(labels::NUMBER)),
-                is_problem,
-                service: Some(service.to_owned()),
-                ..TimelineEvent::default()
-            });
+            events.push(describe(kind, is_problem, &predicate));
         }
     }
 }
@@ -136,7 +179,10 @@ mod tests {
         for (actions, is_scheduled, expected, expected_restarts) in [
             ("start,die=1,start", false, "web-1 exited with code 1", 1),
             ("kill=15,die=143,start", false, "", 0),
-            ("kill=15,kill=9,die=137", false, "", 0),
+            ("kill=15,kill=9,die=137,destroy", false, "", 0),
+            ("kill=15,die=0", false, "web-1 was stopped", 0),
+            ("pause,unpause", false, "", 0),
+            ("pause,wait,unpause", false, "web-1 was paused; web-1 runs again", 0),
             ("kill=15,die=0,start,kill=9,die=137", false, "web-1 exited with code 137", 0),
             ("oom,die=137,start", false, "web-1 ran out of memory; web-1 exited with code 137", 1),
             ("die=0,start", false, "", 1),
@@ -149,9 +195,12 @@ mod tests {
             ),
         ] {
             let mut exits = Exits::default();
+            let mut time = 0;
             for action in actions.split(',') {
+                time += if action == "wait" { HALT_S_MIN } else { 0 };
                 let (action, number) = action.split_once('=').unwrap_or((action, ""));
-                let mut event = EventMessage { action: action.into(), ..EventMessage::default() };
+                let mut event =
+                    EventMessage { action: action.into(), time, ..EventMessage::default() };
                 let attributes = [
                     (labels::SERVICE, "web"),
                     (labels::NUMBER, "1"),
@@ -165,7 +214,7 @@ mod tests {
                 exits.note(&event, false);
             }
 
-            let (events, restarts) = exits.take();
+            let (events, restarts) = (exits.take(HALT_S_MIN), exits.take_restarts());
             let texts = Vec::from_iter(events.into_iter().map(|(_, event)| event.text));
             assert_eq!(texts.join("; "), expected, "{actions}");
             assert_eq!(restarts.values().sum::<u64>(), expected_restarts, "{actions}");

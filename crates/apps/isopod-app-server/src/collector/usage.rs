@@ -1,7 +1,6 @@
 //! The CPU time and the memory of services.
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 use isopod_app::Application;
@@ -9,14 +8,10 @@ use isopod_client::Client;
 use isopod_compose::labels;
 use isopod_compose_executor::Labeled;
 use isopod_docker_types::{ContainerStats, ContainerSummary, Filters};
-use isopod_timeline::Usage;
+use isopod_timeline::Reading;
 
 /// An application's name, and a service's.
 pub(super) type ServiceKey = (String, String);
-
-/// The CPU time of each container at the last sample, in nanoseconds.
-#[derive(Default)]
-pub(super) struct Meter(Option<HashMap<String, u64>>);
 
 /// Returns the running containers of the applications' services.
 pub(super) async fn containers(
@@ -30,49 +25,24 @@ pub(super) async fn containers(
     Ok(all)
 }
 
-impl Meter {
-    /// Returns the use of each service that runs or has restarted, in the `span` since the last call.
-    pub(super) async fn read(
-        &mut self,
-        engine: &Client,
-        containers: &[ContainerSummary],
-        span: Duration,
-        restarts: BTreeMap<ServiceKey, u64>,
-    ) -> BTreeMap<ServiceKey, Usage> {
-        // The first reading has no earlier one to subtract.
-        let earlier = self.0.take();
-        let span_ms = if earlier.is_some() { span.as_millis() as u64 } else { 0 };
-        let mut totals = HashMap::new();
-        let mut services = BTreeMap::<_, Usage>::new();
-
-        for container in containers {
-            let before_ns = earlier.as_ref().map(|it| it.get(&container.id).copied().unwrap_or(0));
-            let path = format!("/containers/{}/stats?stream=0&one-shot=1", container.id);
-            let stats: ContainerStats = match engine.get(&path).await {
-                Ok(stats) => stats,
-                Err(error) => {
-                    tracing::debug!(container = container.name(), %error, "no sample");
-                    totals.extend(before_ns.map(|total_ns| (container.id.clone(), total_ns)));
-                    continue;
-                }
-            };
-            let total_ns = stats.cpu_stats.cpu_usage.total_usage;
-            totals.insert(container.id.clone(), total_ns);
-
-            let key = (container.label(labels::PROJECT).to_owned(), container.service().to_owned());
-            let usage = services.entry(key).or_insert(Usage { span_ms, ..Usage::default() });
-            // A restart begins a new count.
-            let used_ns = before_ns.map_or(0, |it| total_ns.checked_sub(it).unwrap_or(total_ns));
-            usage.cpu_ms += used_ns / 1_000_000;
-            usage.memory_kib += memory_bytes(&stats) / 1024;
-        }
-
-        for (key, count) in restarts {
-            services.entry(key).or_default().restarts = count;
-        }
-        self.0 = Some(totals);
-        services
+/// Returns the use of resources by each container.
+pub(super) async fn readings(engine: &Client, containers: &[ContainerSummary]) -> Vec<Reading> {
+    let mut readings = Vec::new();
+    for container in containers {
+        let path = format!("/containers/{}/stats?stream=0&one-shot=1", container.id);
+        let stats = engine.get::<ContainerStats>(&path).await;
+        let stats = stats.inspect_err(
+            |error| tracing::debug!(container = container.name(), %error, "no sample"),
+        );
+        readings.push(Reading {
+            id: container.id.clone(),
+            service: (container.label(labels::PROJECT).to_owned(), container.service().to_owned()),
+            use_so_far: stats
+                .ok()
+                .map(|it| (it.cpu_stats.cpu_usage.total_usage, memory_bytes(&it))),
+        });
     }
+    readings
 }
 
 /// Leaves out the cache that the kernel drops first, as `docker stats` does. cgroup v1 has the first name.

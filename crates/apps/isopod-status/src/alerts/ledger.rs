@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::status::{Fault, Report, State};
+use crate::status::{Fault, Report, State, Subject};
 
 /// The version of the stored ledger, and of the webhook's body.
 pub(super) const FORMAT: u32 = 1;
@@ -39,6 +40,8 @@ struct Entry {
     /// The name that it shares with the faults that may have the same cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     incident: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<Subject>,
 }
 
 impl Entry {
@@ -65,25 +68,37 @@ pub struct Alert {
     pub(super) part: String,
     pub(super) key: String,
     pub(super) message: String,
+    /// The time at which the problem was first seen, in RFC 3339.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) since: String,
+    #[serde(flatten)]
+    pub(super) subject: Option<Subject>,
 }
 
 impl Alert {
     /// Returns the message that shows that a channel works.
     pub fn test() -> Self {
         let message = "alerts of isopod status arrive here".to_owned();
-        Self { status: Change::Test, part: String::new(), key: String::new(), message }
+        let [part, key, since] = Default::default();
+        Self { status: Change::Test, part, key, message, since, subject: None }
     }
 
     /// Returns it as one line about a machine.
     pub fn line(&self, host: &str) -> String {
-        let Self { part, message, .. } = self;
+        let Self { part, message, since, subject, .. } = self;
+        // The dashboard has no lasting address, so the link to the minute is a command.
+        let link =
+            subject.as_ref().map_or_else(String::new, |Subject { application, namespace }| {
+                let flag = namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
+                format!("; what changed: isopod explain{flag} {application} --at {since:.16}Z")
+            });
         // The part `cluster` of "the cluster" is named once.
         let is_whole = host.strip_prefix("the ") == Some(part.as_str());
         let place = if is_whole { host.to_owned() } else { format!("{host}: {part}") };
 
         isopod_command::output::sanitize(&match self.status {
-            Change::Firing => format!("Problem on {place}: {message}"),
-            Change::Resolved => format!("Resolved on {place}: {message}"),
+            Change::Firing => format!("Problem on {place}: {message}{link}"),
+            Change::Resolved => format!("Resolved on {place}: {message}{link}"),
             Change::Test => format!("Test from {host}: {message}"),
         })
     }
@@ -104,6 +119,7 @@ impl Ledger {
             }
             entry.gone_since_s = None;
             entry.incident.clone_from(&fault.incident);
+            entry.subject.clone_from(&fault.subject);
         }
 
         let has_had_engine = self.expected.contains("engine");
@@ -126,6 +142,9 @@ impl Ledger {
                     part: part.clone(),
                     key: key.clone(),
                     message: entry.message.clone(),
+                    since: Timestamp::from_nanos(i128::from(entry.first_seen_s) * 1_000_000_000)
+                        .rfc3339(),
+                    subject: entry.subject.clone(),
                 });
                 true
             });
@@ -138,7 +157,14 @@ impl Ledger {
     /// was announced.
     fn drop_repetitions(&self, mut due: Vec<Alert>) -> Vec<Alert> {
         // A container's fault says more than its project's, and both may only follow from another part's.
-        due.sort_by_key(|alert| ["containers", "projects"].iter().position(|it| *it == alert.part));
+        // On a cluster, a machine's says more than a workload's, and that more than its Service's.
+        due.sort_by_key(|Alert { part, key, .. }| {
+            let depth = ["/", "/service/", "/ingress/"].iter().rposition(|it| key.contains(it));
+            (
+                ["containers", "projects"].iter().position(|it| it == part),
+                depth.filter(|_| part == "cluster"),
+            )
+        });
 
         let mut leaders = Vec::from_iter(self.entries().filter(|entry| entry.is_announced));
         due.retain(|alert| {
@@ -340,6 +366,22 @@ mod tests {
             }
         }
         assert_eq!(lines, ["Problem on a: containers: first", "Resolved on a: containers: first"]);
+    }
+
+    #[test]
+    fn an_applications_alert_names_the_minute_in_which_its_problem_began() {
+        for (namespace, words) in [(None, "shop"), (Some("prod"), "-n prod shop")] {
+            let subject =
+                Subject { application: "shop".into(), namespace: namespace.map(String::from) };
+            let fault = Fault { subject: Some(subject), ..Fault::plain("web is down".into()) };
+            let reports = [Report::running("projects", String::new(), vec![fault], Value::Null)];
+            let mut ledger = Ledger::default();
+            ledger.observe(&reports, 11_410, 60);
+
+            let line = ledger.observe(&reports, 11_500, 60)[0].line("a");
+            let link = format!("what changed: isopod explain {words} --at 1970-01-01T03:10Z");
+            assert_eq!(line, format!("Problem on a: projects: web is down; {link}"));
+        }
     }
 
     #[test]

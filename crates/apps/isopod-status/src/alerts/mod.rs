@@ -187,8 +187,7 @@ impl Alerter {
 
 /// Adds an alert that was sent to the timeline of the application that it names, or else to all.
 pub(crate) fn note(data_root: &Path, alert: &Alert) {
-    // Each fault of an application ends with the command that explains it.
-    let application = alert.message.rsplit_once("explain compose/").map(|(_, name)| name);
+    let application = alert.subject.as_ref().map(|subject| subject.application.as_str());
     let is_problem = alert.status == ledger::Change::Firing;
     let event = TimelineEvent {
         time_s: Timestamp::now().seconds(),
@@ -199,7 +198,7 @@ pub(crate) fn note(data_root: &Path, alert: &Alert) {
         ..TimelineEvent::default()
     };
     // The alert was sent, and may be about the very disk that refuses this.
-    if data_root.join(isopod_client::api::apps::DIRECTORY).exists() {
+    if alert.part == "cluster" || data_root.join(isopod_client::api::apps::DIRECTORY).exists() {
         Store::of(data_root).note(application.unwrap_or(isopod_timeline::SITE), event).ok();
     }
 }

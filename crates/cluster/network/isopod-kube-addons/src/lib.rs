@@ -121,6 +121,8 @@ pub struct EdgeOptions {
     pub directory: Option<PathBuf>,
     /// The exec root of this machine's engine, whose proxy then shares ports 80 and 443.
     pub engine_exec_root: Option<PathBuf>,
+    /// Its data root, whose timelines get the requests to compose projects.
+    pub engine_data_root: Option<PathBuf>,
     /// The ID of a process that may hold the DNS sockets of earlier add-ons, with waiting queries.
     pub dns_holder: Option<u32>,
 }

@@ -19,6 +19,7 @@ use crate::node::Machine;
 use crate::peers::Peers;
 use crate::runtime::Runtime;
 use crate::sources::Sources;
+use crate::stats::timeline::Exits;
 use crate::volumes::{Drivers, VolumeLocks};
 use crate::worker::{Worker, span_of};
 use crate::{Error, Options, api};
@@ -38,6 +39,7 @@ pub(crate) struct Agent {
     pub(crate) drivers: Drivers,
     pub(crate) volume_locks: VolumeLocks,
     pub(crate) devices: Devices,
+    pub(crate) exits: Mutex<Exits>,
     pub(crate) host_ips: Vec<String>,
     /// The port of the node's API.
     pub(crate) port: u16,
@@ -91,6 +93,7 @@ impl Agent {
             drivers: Drivers::default(),
             volume_locks: VolumeLocks::default(),
             devices: Devices::open(&options.root_directory),
+            exits: Mutex::default(),
             host_ips: options.node_ips.iter().map(ToString::to_string).collect(),
             pods: TypedInformer::start(&client, &Resource::PODS, on_node, |it| Pod::decode(&it)),
             services: TypedInformer::start(

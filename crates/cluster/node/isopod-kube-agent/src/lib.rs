@@ -105,6 +105,7 @@ pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Err
     tokio::spawn(volumes::expand_volumes(agent.clone()));
     tokio::spawn(devices::serve(agent.clone()));
     tokio::spawn(devices::report(agent.clone()));
+    tokio::spawn(stats::timeline::keep(agent.clone()));
     Ok(dispatch::run(agent).await)
 }
 

@@ -1,43 +1,39 @@
-//! The logs of compose projects' removed containers, in `ROOT/log-archive-v2/NAMESPACE_PROJECT`.
+//! The logs of compose projects' containers, in `ROOT/log-archive-v2/NAMESPACE_PROJECT`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::Container;
+use isopod_kube_pods::Pod;
 use isopod_kube_types::Meta;
-use isopod_log_archive::{Archive, Block, Mask, Query, Source};
+use isopod_log_archive::{Archive, Block, Mask, Matches, Query, Source, header};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use crate::agent::Agent;
 use crate::config::log_path;
-use crate::logs::{Reader, Selection, rotated};
+use crate::logs::{Reader, Selection};
 use crate::node::PROJECT_LABEL;
 use crate::worker::Worker;
 
 const DIRECTORY: &str = "log-archive-v2";
 /// The directory of isopod 0.3.
 const EARLIER_DIRECTORY: &str = "log-archive-v1";
-/// The end of a log that is sure to be stored. By default its last two files are smaller.
+/// The end of a log that is sure to be stored. By default a file is smaller.
 const TEXT_BYTES_MAX: usize = 24 << 20;
 const WORKLOAD_LABEL: &str = "isopod.io/workload";
 
-/// Stores the log of a container, if its pod is one of a project's services. A failure does not
-/// keep the container from being removed.
-pub(crate) async fn store(worker: &Worker, container: &Container) {
-    let pod = worker.pod();
-    let (Some(project), Some(service)) = (pod.label(PROJECT_LABEL), pod.label(WORKLOAD_LABEL))
-    else {
-        return;
-    };
+/// Returns the project of a pod that is one of its services, and the name of that service's objects.
+pub(crate) fn owner_of(pod: &Pod) -> Option<(&str, &str)> {
+    pod.label(PROJECT_LABEL).zip(pod.label(WORKLOAD_LABEL))
+}
 
-    // Just after a rotation, most of the last lines are in the previous file.
-    let path = worker.log_directory.join(log_path(&container.name, container.attempt));
-    let mut text = Vec::new();
-    for path in rotated(&path).pop().into_iter().chain([path]) {
-        append(&mut text, path).await;
-    }
+/// Stores a file of a container's log that is complete: it was rotated, or its container is gone. A
+/// failure holds up neither.
+pub(crate) async fn store(worker: &Worker, path: PathBuf) {
+    let pod = worker.pod();
+    let Some((project, service)) = owner_of(&pod) else { return };
+    let text = labeled_lines(path, None).await;
 
     let source = Source {
         service: service.to_owned(),
@@ -59,20 +55,66 @@ pub(crate) async fn store(worker: &Worker, container: &Container) {
         store(&block).and(tidy(&root))
     });
     if let Err(error) = stored.await.map_err(io::Error::other).flatten() {
-        tracing::warn!("cannot keep the log of a removed container: {error}");
+        tracing::warn!("cannot keep a container's log: {error}");
     }
 }
 
-/// Returns a project's stored logs.
+/// Returns the lines of a project that a query matches, as text for [`isopod_log_archive::parse`]. They
+/// are the stored ones, those from its time on this machine's engine, and with `has_present` those that
+/// are still in its containers' own files.
 pub(crate) async fn read(
     agent: &Agent,
-    namespace: &str,
-    project: &str,
-    since: Option<Timestamp>,
-    until: Option<Timestamp>,
+    (namespace, project): (&str, &str),
+    query: Query,
+    has_present: bool,
+) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    for worker in agent.all_workers().into_iter().filter(|_| has_present) {
+        let pod = worker.pod();
+        let Some((_, service)) = owner_of(&pod).filter(|(it, _)| *it == project) else { continue };
+        if pod.namespace() != namespace || !query.has_service(service) {
+            continue;
+        }
+        // The run that has crashed last is among them.
+        for container in worker.observation().containers {
+            let path = worker.log_directory.join(log_path(&container.name, container.attempt));
+            let lines = labeled_lines(path, query.since).await;
+            let (header, query) = (header(service, pod.name()), query.clone());
+            let search = spawn_blocking(move || {
+                let mut matches = Matches::default();
+                let added =
+                    matches.add_text(&[header.as_bytes(), &lines].concat(), |_| None, &query);
+                added.map(|()| matches.finish(&query)).map_err(io::Error::other)
+            });
+            search.await??.write_text(service, &mut text)?;
+        }
+    }
+
+    let own = archive(&agent.options.root_directory, &directory_name(namespace, project));
+    let data_root = agent.options.engine_data_root.clone();
+    let (namespace, project) = (namespace.to_owned(), project.to_owned());
+    spawn_blocking(move || {
+        text.extend(own.read(&query)?);
+        if let Some(data_root) = data_root
+            && isopod_timeline::transfer::is_on_cluster(&data_root, &namespace, &project)?
+        {
+            // A pod's lines have no ID. An earlier move has copied them there, and their nodes still have them.
+            let query = Query { skipped_ids: [String::new()].into(), ..query };
+            text.extend(Archive::on_engine(&data_root, &project).read(&query)?);
+        }
+        Ok(text)
+    })
+    .await?
+}
+
+/// Returns a part of a project's archive for a move, or nothing after the last.
+pub(crate) async fn export(
+    agent: &Agent,
+    (namespace, project): (&str, &str),
+    index: usize,
 ) -> io::Result<Vec<u8>> {
     let archive = archive(&agent.options.root_directory, &directory_name(namespace, project));
-    spawn_blocking(move || archive.read(&Query { since, until, ..Query::default() })).await?
+    spawn_blocking(move || archive.export(index)?.next().unwrap_or(Ok(Vec::new()))).await?
 }
 
 /// A namespace has no `_`, so no two projects share a directory.
@@ -93,10 +135,11 @@ fn tidy(root: &Path) -> io::Result<()> {
     limited
 }
 
-async fn append(text: &mut Vec<u8>, path: PathBuf) {
+async fn labeled_lines(path: PathBuf, since: Option<Timestamp>) -> Vec<u8> {
+    let mut text = Vec::new();
     let stream = Some("labeled".to_owned());
-    let selection = Selection { timestamps: true, stream, ..Selection::default() };
-    let Ok(reader) = Reader::open(path, selection).await else { return };
+    let selection = Selection { timestamps: true, stream, since, ..Selection::default() };
+    let Ok(reader) = Reader::open(path, selection).await else { return text };
 
     let (sender, mut chunks) = mpsc::channel(1);
     let send = async move { reader.send(&sender, || false).await.ok() };
@@ -109,4 +152,5 @@ async fn append(text: &mut Vec<u8>, path: PathBuf) {
         }
     };
     tokio::join!(send, receive);
+    text
 }

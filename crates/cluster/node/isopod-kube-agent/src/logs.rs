@@ -201,7 +201,7 @@ pub(crate) fn remove(worker: &Worker, container: &Container) {
 }
 
 /// Returns the rotated files of a log, oldest first.
-pub(crate) fn rotated(path: &Path) -> Vec<PathBuf> {
+fn rotated(path: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(path.parent().unwrap_or(path)).into_iter().flatten().flatten();
     let mut files: Vec<_> =
         entries.map(|entry| entry.path()).filter(|file| file.with_extension("") == path).collect();
@@ -234,6 +234,10 @@ pub(crate) async fn rotate_all(agent: &Agent) {
                 && let Err(error) = std::fs::rename(&old, &path)
             {
                 tracing::warn!(path = %old.display(), %error, "a container goes on writing to its rotated log");
+            }
+            // After a failure, the file has its old name again or is still being written.
+            if path.exists() {
+                crate::log_archive::store(&worker, old).await;
             }
             let surplus = rotated(&path)
                 .into_iter()

@@ -110,6 +110,8 @@ pub struct Options {
     pub provider_id: Option<String>,
     /// The unix socket of this node's Ingress proxy, to which `/ingress` is relayed.
     pub ingress_socket: Option<PathBuf>,
+    /// The data root of this machine's engine, which has the timelines of compose projects.
+    pub engine_data_root: Option<PathBuf>,
 }
 
 impl Options {
@@ -162,6 +164,7 @@ impl Options {
             has_cloud_controller: false,
             provider_id: None,
             ingress_socket: None,
+            engine_data_root: None,
         }
     }
 

@@ -3,6 +3,7 @@
 mod access;
 mod container_logs;
 mod ingress;
+mod past;
 mod peers;
 mod streams;
 mod tls;
@@ -17,7 +18,6 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use isopod_base::times::Timestamp;
 use isopod_daemon::metrics;
 use isopod_http::listener::{self, Listener};
 use isopod_http::server::{Http, serve_forever};
@@ -31,7 +31,7 @@ use serde::Serialize;
 use crate::agent::Agent;
 use crate::stats::{self, CpuRates, Summary};
 use crate::worker::Worker;
-use crate::{Error, Options, describe, log_archive};
+use crate::{Error, Options, describe};
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -165,14 +165,10 @@ impl Service {
             ["metrics", "slis"] => Ok(metrics(stats::health_metrics())),
             ["metrics"] => Ok(metrics(stats::kubelet_metrics(agent).await)),
             ["logArchive", namespace, project] => {
-                let since = parameters.all("sinceTime").next().map(Timestamp::parse).transpose();
-                let since = since.map_err(Refusal::bad_request)?;
-                let until = parameters.all("untilTime").next().map(Timestamp::parse).transpose();
-                let until = until.map_err(Refusal::bad_request)?;
-                let text = log_archive::read(agent, namespace, project, since, until).await;
-                let body = Full::from(text.map_err(Refusal::internal)?);
-                let response = respond(StatusCode::OK, "application/octet-stream", String::new());
-                Ok(response.map(|_| body.boxed_unsync()))
+                past::logs(agent, (namespace, project), &parameters).await
+            }
+            ["timeline", namespace, project] => {
+                past::timeline(agent, (namespace, project), &parameters).await
             }
             ["containerLogs", namespace, pod, container] => {
                 container_logs::serve(find(agent, namespace, pod, None)?, container, &parameters)

@@ -5,6 +5,7 @@ mod kubelet;
 mod network;
 pub(crate) mod operations;
 mod summary;
+pub(crate) mod timeline;
 mod volumes;
 
 use std::collections::BTreeMap;

@@ -40,10 +40,17 @@ export async function scopeOf({ namespace }: ProjectName): Promise<Scope> {
   return { cluster: true, namespace, ...(context && { context }) };
 }
 
-async function read<T>(project: ProjectName, route: string, signal?: AbortSignal): Promise<T> {
+type Query = Record<string, string>;
+
+async function ask<T>(project: ProjectName, route: string, query: Query, signal?: AbortSignal) {
   const scope = Object.entries(await scopeOf(project)).map(([key, value]) => [key, `${value}`]);
-  const path = `apps/${encodeURIComponent(project.name)}/${route}?${new URLSearchParams(scope)}`;
-  return request(`site/${siteOf(project)}/${path}`, { signal });
+  const parameters = new URLSearchParams([...scope, ...Object.entries(query)]);
+  const path = `apps/${encodeURIComponent(project.name)}/${route}?${parameters}`;
+  return request<T>(`site/${siteOf(project)}/${path}`, { signal });
+}
+
+function read<T>(project: ProjectName, route: string, signal?: AbortSignal): Promise<T> {
+  return ask(project, route, {}, signal);
 }
 
 function source<T>(project: ProjectName, route: string, intervalMs: number) {
@@ -107,16 +114,8 @@ export function verdicts(name?: string) {
   );
 }
 
-type Query = Record<string, string>;
-
-/** Asks about an application's past, which the engine's server keeps. */
-function ask<T>({ name }: ProjectName, route: string, query: Query, signal?: AbortSignal) {
-  const path = `apps/${encodeURIComponent(name)}/${route}?${new URLSearchParams(query)}`;
-  return request<T>(`site/engine/v1/${path}`, { signal });
-}
-
 export function timeline(project: ProjectName, hours: number) {
-  return poll(`timeline/${project.name}/${hours}`, 30_000, (signal) => {
+  return poll(`timeline/${projectKey(project)}/${hours}`, 30_000, (signal) => {
     const since = new Date(Date.now() - hours * 3_600_000).toISOString();
     return ask<Timeline>(project, "timeline", { since }, signal);
   });

@@ -226,6 +226,20 @@ pub struct ProxyTraffic {
     pub routes: Vec<ProxyRouteTraffic>,
     /// The services that show the maintenance page.
     pub in_maintenance: Vec<String>,
+    /// The failed requests that the access log has gained.
+    pub failures: Vec<ProxyFailure>,
+}
+
+/// A request that has failed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyFailure {
+    /// Its time, in seconds since 1970.
+    pub time_s: i64,
+    /// The service of its route.
+    pub service: String,
+    /// Its status, method, host and path without IDs, and any cause that the proxy knows.
+    pub description: String,
 }
 
 /// Some responses of a service on one domain.
@@ -238,6 +252,8 @@ pub struct ProxyRouteTraffic {
     pub host: String,
     /// The number of failures.
     pub errors: u64,
+    /// The number of responses to which the service gave a status from 400 to 499.
+    pub client_errors: u64,
     /// The number of responses in each class of latency, by the class's upper bound in milliseconds.
     pub latencies: Vec<(u64, u64)>,
 }

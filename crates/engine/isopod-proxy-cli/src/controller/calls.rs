@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::proxy::{
-    ProxyAction, ProxyCall, ProxyLogCursor, ProxyLogPage, ProxyProbe, ProxyReport,
+    ProxyAction, ProxyCall, ProxyFailure, ProxyLogCursor, ProxyLogPage, ProxyProbe, ProxyReport,
     ProxyRouteTraffic, ProxyTraffic,
 };
 use isopod_proxy::parent::{LogCursor, LogPage};
-use isopod_proxy::{Fault, LATENCY_BOUNDS_MS, Middleware, Port, Probe, Route};
+use isopod_proxy::{Fault, Middleware, Port, Probe, Route, Traffic};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -103,15 +103,24 @@ impl Controller<'_> {
         let taken =
             self.worker.take_traffic().await.context("the proxy's worker gave no counts")?;
         let routes = taken.into_iter().map(|((service, host), traffic)| {
-            let classes = LATENCY_BOUNDS_MS.into_iter().zip(traffic.latencies);
-            let latencies = classes.filter(|(_, count)| *count > 0).collect();
-            ProxyRouteTraffic { service, host, errors: traffic.errors, latencies }
+            let Traffic { errors, client_errors, .. } = traffic;
+            ProxyRouteTraffic { service, host, errors, client_errors, latencies: traffic.classes() }
+        });
+
+        // The counts are gone from the worker, and must not be lost over the log.
+        let failures = self.directory.access_log().failures(&mut self.failures_end);
+        let failures =
+            failures.inspect_err(|error| tracing::warn!(%error, "cannot read the access log"));
+        let failures = failures.into_iter().flatten().map(|it| ProxyFailure {
+            time_s: it.time_s,
+            service: it.route,
+            description: it.description,
         });
 
         let closed =
             self.plan.routes.iter().filter(|it| Maintenance::of(it, &self.domains).is_some());
         let in_maintenance = closed.map(|route| route.name.clone()).collect();
-        Ok(ProxyTraffic { routes: routes.collect(), in_maintenance })
+        Ok(ProxyTraffic { routes: routes.collect(), in_maintenance, failures: failures.collect() })
     }
 
     /// Saves settings and puts them into effect. If a port cannot be opened, nothing is changed.

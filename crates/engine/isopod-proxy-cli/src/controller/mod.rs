@@ -12,7 +12,7 @@ use isopod_base::Backoff;
 use isopod_base::times::Timestamp;
 use isopod_http::server::next_client;
 use isopod_proxy::issuer::Demand;
-use isopod_proxy::parent::{Overview, link, sockets};
+use isopod_proxy::parent::{LogCursor, Overview, link, sockets};
 use isopod_proxy::{Challenge, Config, Launch, Port, Supervisor};
 use tokio::net::UnixListener;
 use tokio::sync::{Notify, mpsc};
@@ -80,6 +80,8 @@ pub(crate) struct Controller<'a> {
     own_certificates: OwnCertificates,
     ports: Ports,
     worker: Supervisor,
+    /// The place in the access log up to which failures were taken.
+    failures_end: LogCursor,
     cluster: Cluster,
     /// The last list, or `None` before the first. It stays while the engine is down, since
     /// containers outlive the engine.
@@ -117,6 +119,7 @@ impl<'a> Controller<'a> {
             own_certificates: OwnCertificates::default(),
             ports,
             worker: Supervisor::new(Launch::Process(&["proxy", WORKER])),
+            failures_end: directory.access_log().end(),
             cluster: Cluster::new(run),
             containers: None,
             gateway: Gateway::default(),
@@ -266,7 +269,9 @@ impl<'a> Controller<'a> {
         if self.cluster.is_linked() {
             let health = self.worker.health().await;
             let health = health.inspect_err(log_missing_health).unwrap_or_default();
+            let traffic = self.worker.total_traffic().await;
             self.cluster.report(&Overview {
+                traffic,
                 is_listening: self.is_reachable(),
                 access_log: Some(self.directory.access_log_path()),
                 ..Overview::new(&self.cluster.config.routes, &health, self.plan.routes.len())

@@ -7,9 +7,13 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Failure, LogLine};
+
 /// The size at which the file becomes the old one.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 const PAGE_BYTES_MAX: u64 = 4 << 20;
+/// The pages that one look for failures reads. Only a log of every request has more in a minute.
+const FAILURE_PAGES_MAX: usize = 4;
 
 /// Lines of the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -48,6 +52,28 @@ impl AccessLog {
             std::fs::rename(&self.current, &self.old)?;
         }
         File::options().create(true).append(true).mode(0o600).open(&self.current)
+    }
+
+    /// Returns the place after the last line.
+    pub fn end(&self) -> LogCursor {
+        // Without a file, all lines are yet to come.
+        let file = self.current.metadata();
+        file.map(|it| LogCursor { file: it.ino(), offset: it.len() }).unwrap_or_default()
+    }
+
+    /// Returns the failures after a cursor, and moves that to the end.
+    pub fn failures(&self, cursor: &mut LogCursor) -> io::Result<Vec<Failure>> {
+        let mut failures = Vec::new();
+        for _ in 0..FAILURE_PAGES_MAX {
+            let LogPage { lines, end } = self.read(Some(*cursor), 0)?;
+            if lines.is_empty() {
+                return Ok(failures);
+            }
+            failures.extend(lines.iter().filter_map(|json| LogLine::failure(json)));
+            *cursor = end;
+        }
+        *cursor = self.end();
+        Ok(failures)
     }
 
     /// Returns the lines after a cursor, or else the last `tail`, as far as they fit a page.
@@ -100,6 +126,26 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    #[test]
+    fn each_failure_is_read_once_and_has_no_id() {
+        let directory = isopod_testkit::temp_dir("proxy").unwrap();
+        let log = AccessLog::new(directory.path().join("access.log"));
+        let mut cursor = log.end();
+        let sent = format!("10.0.0.2:80: {}", crate::forward::SENT_BY_BACKEND);
+        for (status, error) in
+            [(500, Some(&*sent)), (503, None), (200, Some("cut")), (502, Some("refused"))]
+        {
+            let line = serde_json::json!({"time": "1970-01-01T00:01:00Z", "method": "PUT",
+                "host": "a.test", "path": "/orders/17", "status": status, "error": error});
+            writeln!(log.open().unwrap(), "{line}").unwrap();
+        }
+
+        let found = log.failures(&mut cursor).unwrap().into_iter().map(|it| it.description);
+        let expected = ["500 PUT a.test/orders/*", "502 PUT a.test/orders/* (refused)"];
+        assert_eq!(Vec::from_iter(found), expected);
+        assert_eq!(log.failures(&mut cursor).unwrap(), []);
+    }
 
     #[test]
     fn a_reader_gets_each_whole_line_once_across_a_rotation() {

@@ -2,7 +2,25 @@
 
 use std::fmt;
 
+use isopod_base::times::Timestamp;
 use serde::Deserialize;
+
+use crate::forward::SENT_BY_BACKEND;
+use crate::path_pattern;
+
+/// A visitor chooses the method and the path.
+const DESCRIPTION_CHARACTERS_MAX: usize = 300;
+
+/// A request that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// Its time, in seconds since 1970.
+    pub time_s: i64,
+    /// The name of its route.
+    pub route: String,
+    /// Its status, method, host and path without IDs, and the cause if that is not the backend's answer.
+    pub description: String,
+}
 
 /// One request. It is displayed as one line, which may still have a visitor's control characters.
 #[derive(Debug, Default, Deserialize)]
@@ -43,6 +61,23 @@ impl LogLine {
         let parsed =
             lines.into_iter().filter_map(|json| Some((serde_json::from_str(json).ok()?, json)));
         parsed.filter(|(line, _)| is_shown(line)).collect()
+    }
+
+    /// Describes a line of JSON, if it is one of a failure. The maintenance page is none.
+    pub(super) fn failure(json: &str) -> Option<Failure> {
+        if json.ends_with(r#""error":null}"#) {
+            return None;
+        }
+        let Self { time, status, method, host, path, route, error, .. } =
+            serde_json::from_str(json).ok()?;
+        let cause = error.filter(|_| status >= 500)?;
+
+        let mut text = format!("{status} {method} {host}{}", path_pattern(&path));
+        if !cause.ends_with(SENT_BY_BACKEND) {
+            text += &format!(" ({cause})");
+        }
+        let description = text.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
+        Some(Failure { time_s: Timestamp::parse(&time).ok()?.seconds(), route, description })
     }
 
     /// Returns whether a name is its domain, its project or its route.

@@ -10,5 +10,5 @@ mod overview;
 pub mod sockets;
 
 pub use self::log_files::{AccessLog, LogCursor, LogPage};
-pub use self::log_line::LogLine;
-pub use self::overview::{Overview, RouteOverview};
+pub use self::log_line::{Failure, LogLine};
+pub use self::overview::{Overview, RouteOverview, TrafficTotals};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Health, Middleware, Route, RouteHealth};
+use crate::{Health, Middleware, Route, RouteHealth, Traffic};
 
 /// The state of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,18 @@ pub struct Overview {
     pub limits: Vec<String>,
     /// The access log, if it is the engine's.
     pub access_log: Option<PathBuf>,
+    /// The counts for applications' timelines.
+    pub traffic: TrafficTotals,
+}
+
+/// The responses that one process has counted since its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TrafficTotals {
+    /// The ID of that process. Only its own totals can be subtracted from each other.
+    pub counter: u32,
+    /// The name and the host of each route that had any, and its responses.
+    pub routes: Vec<((String, String), Traffic)>,
 }
 
 /// A route, and its responses in the last five minutes.

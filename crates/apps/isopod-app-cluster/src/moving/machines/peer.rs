@@ -45,6 +45,8 @@ pub(super) enum Order {
     },
     /// Makes the target the application's place, and answers with lines for the user.
     Commit,
+    /// Adds the timeline and the logs, which follow, to the target's.
+    ReceivePast,
     /// Answers with the transfers whose writers are all up.
     Inspect,
     /// Removes the containers.
@@ -119,6 +121,13 @@ impl Peer {
         let differences = self.answer()?;
         self.baselines.insert(transfer.to_owned(), sent?);
         Ok(differences)
+    }
+
+    /// Sends a project's timeline and logs.
+    pub(super) fn push_past(&mut self, data_root: &Path, project: &str) -> Result<()> {
+        write_line(&mut self.output, &Order::ReceivePast)?;
+        isopod_timeline::transfer::send(data_root, project, &mut self.output)?;
+        self.answer()
     }
 
     /// Makes a directory equal to the target's, which is at rest.

@@ -113,6 +113,10 @@ impl Target {
             }
             Order::Start { broken_urls } => json!(self.start(incoming, &broken_urls).await?),
             Order::Commit => json!(self.commit(incoming).await?),
+            Order::ReceivePast => {
+                let data_root = PathBuf::from(engine.info().await?.docker_root_dir);
+                json!(isopod_timeline::transfer::receive(&data_root, &self.project, input)?)
+            }
             Order::Inspect => {
                 let due = side.containers_to_start();
                 json!(engine_side::healthy_claims(engine, &side.workload, &due).await?)

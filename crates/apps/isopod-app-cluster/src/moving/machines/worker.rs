@@ -203,6 +203,13 @@ impl Worker {
         if self.is_abandoned() {
             self.record.progress.failure = Some("the target was abandoned".to_owned());
         }
+
+        // The project serves by now, so this costs no downtime.
+        let (data_root, project) =
+            (PathBuf::from(self.engine.info().await?.docker_root_dir), self.project());
+        let sent = self.optionally(|it| it.with_peer(|peer| peer.push_past(&data_root, &project)));
+        let note = sent.err().map(|it| format!("Its timeline and its logs stay behind: {it:#}"));
+        self.record.progress.notes.extend(note);
         Ok(())
     }
 

@@ -63,7 +63,21 @@ impl Controller<'_> {
                 if is_handing_over && !pod.is_terminating() {
                     self.delete_pod(pod, None).await?;
                 }
-            } else if pod.annotation(SINGLETON) == Some("true") {
+                continue;
+            }
+
+            if !pod.is_terminating() {
+                // Timelines read the pod's name from this wording, which the node controller has too.
+                let (key, from) = (pod.key(), &pod.spec.node_name);
+                let message = format!(
+                    "Moving Pod {key} off {from}, since its volumes have failed over to {}",
+                    group.primary()
+                );
+                let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata":
+                    {"namespace": pod.namespace(), "name": pod.name(), "uid": pod.uid()}});
+                self.recorder.normal(&object, "Failover", &message);
+            }
+            if pod.annotation(SINGLETON) == Some("true") {
                 self.stop_singleton(pod).await?;
             } else {
                 self.delete_pod(pod, Some(0)).await?;

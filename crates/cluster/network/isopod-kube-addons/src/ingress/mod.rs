@@ -8,6 +8,7 @@ mod ports;
 mod reports;
 mod service;
 mod sources;
+mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::DirBuilder;
@@ -98,6 +99,8 @@ pub(crate) async fn run(
             .inspect_err(|error| tracing::warn!("cannot use {}: {error}", directory.display()))
             .ok()
     });
+
+    let _timeline = timeline::keep(&context, &edge, overview.subscribe());
 
     let queue = started_queue();
     let on_placement = queue.clone();
@@ -264,8 +267,9 @@ impl Controller {
             let health = self.proxy.health().await.unwrap_or_default();
             let is_listening =
                 [Port::Http, Port::Https].iter().any(|&it| self.proxy.is_listening(it));
-            self.overview
-                .send_replace(Overview { is_listening, ..Overview::new(&self.routes, &health, 0) });
+            let traffic = self.proxy.total_traffic().await;
+            let routes = Overview::new(&self.routes, &health, 0);
+            self.overview.send_replace(Overview { is_listening, traffic, ..routes });
         }
         self.outages.report(&self.context, &self.gateways.plan, &self.overview.borrow());
     }

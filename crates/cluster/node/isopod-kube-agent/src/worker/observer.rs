@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_kube_pods::{Container, ContainerSpec, Health, Observation, Pod, Sandbox, State};
@@ -123,7 +124,13 @@ async fn read_runtime(worker: &Worker) -> Result<Observation, CallError> {
             |old: &&Container| old.id == listed.id && old.state == state_of(listed.state());
         observed.containers.push(match known.containers.iter().find(is_same) {
             Some(old) => old.clone(),
-            None => log_state(read_container(worker, &pod, listed).await?),
+            None => {
+                let run = log_state(read_container(worker, &pod, listed).await?);
+                if !worker.state().progress.stopping {
+                    lock(&worker.agent.exits).note(&pod, &run);
+                }
+                run
+            }
         });
     }
     Ok(observed)

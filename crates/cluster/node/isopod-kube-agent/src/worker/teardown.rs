@@ -138,7 +138,8 @@ pub(super) async fn remove_container(
 ) -> Result<(), CallError> {
     worker.agent.runtime.remove_container(&container.id).await?;
 
-    log_archive::store(worker, container).await;
+    let log = worker.log_directory.join(config::log_path(&container.name, container.attempt));
+    log_archive::store(worker, log).await;
     logs::remove(worker, container);
     let message = config::termination_log(&worker.directory, &container.name, container.attempt);
     crate::remove_file(&message);

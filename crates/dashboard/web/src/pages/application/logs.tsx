@@ -21,11 +21,11 @@ const NO_CONTAINERS = (
 );
 
 export function LogsTab({ application }: { application: Application }) {
-  if (application.namespace) return <PodLogs application={application} />;
+  const Present = application.namespace ? PodLogs : ContainerLogs;
   return (
     <>
       {application.record && <LogSearch application={application} />}
-      <ContainerLogs application={application} />
+      <Present application={application} />
     </>
   );
 }

@@ -10,7 +10,7 @@ import { CPU, MEMORY, type Scale } from "../../components/charts";
 import { ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
 import { type Mark, PeriodChart, type Series } from "../../components/period-chart";
-import { Empty, Loaded, Notice } from "../../components/states";
+import { Loaded, Notice } from "../../components/states";
 import { useTask } from "../../components/task";
 import { formatNumber } from "../../format";
 import { reveal } from "./activity";
@@ -55,13 +55,6 @@ function marksOf(events: TimelineEvent[]): Mark[] {
 }
 
 export function TimelineTab({ application }: { application: Application }) {
-  if (application.namespace) {
-    return <Empty title="No timeline" text="Only an engine keeps one of its applications." />;
-  }
-  return <History application={application} />;
-}
-
-function History({ application }: { application: Application }) {
   const [hours, setHours] = useState(24);
   const live = useLive(timeline(application, hours));
   const moment = useTask<Moment>();
@@ -129,16 +122,23 @@ function History({ application }: { application: Application }) {
 
 function Examined({ application, moment }: { application: Application; moment: Moment }) {
   const { time, comparison, logs } = moment;
-  const { symptoms, shifts, gaps, new_lines } = comparison;
+  const { symptoms, shifts, gaps, new_lines, failed_requests } = comparison;
   const fork = forkAction(application, time.toLocaleString(), { at: time.toISOString() });
+  // A cluster takes no checkpoints.
+  const actions = application.namespace ? [] : [fork];
   const newLines = new_lines.map(({ first, count }) => `${count} × ${describeLine(first)}`);
+  const failed = failed_requests.map(({ time_s, count, text }) =>
+    plainText(`${new Date(time_s * 1000).toLocaleString()}  ${count} × ${text}`),
+  );
   return (
-    <Card title="The chosen time" aside={<ActionButtons actions={[fork]} />}>
+    <Card title="The chosen time" aside={<ActionButtons actions={actions} />}>
       <div class="card-body form" ref={reveal}>
         <strong>{time.toLocaleString()}</strong>
         {[...symptoms, ...shifts, ...gaps].map((text) => (
           <p key={text}>{plainText(text)}</p>
         ))}
+        {failed.length > 0 && <p class="muted">Failed requests, from the first of each kind:</p>}
+        {failed.length > 0 && <pre class="value found-lines">{failed.join("\n")}</pre>}
         {newLines.length > 0 && <p class="muted">Lines that were not printed before:</p>}
         {newLines.length > 0 && <pre class="value found-lines">{newLines.join("\n")}</pre>}
         <p class="muted">The logs of that time:</p>
