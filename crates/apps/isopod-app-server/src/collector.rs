@@ -2,6 +2,7 @@
 
 mod backups;
 mod exits;
+mod machine;
 mod usage;
 mod volumes;
 
@@ -13,13 +14,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use isopod_app::{Application, Place};
-use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_client::Client;
 use isopod_client::api::proxy::ProxyTraffic;
 use isopod_release::Directories;
-use isopod_timeline::{Batch, Excerpt, MaintenancePages, Meter, SITE, Sample, Store};
+use isopod_timeline::{Batch, Excerpt, MaintenancePages, Meter, Sample, Store};
 
 use self::exits::Exits;
 use crate::checkpoints::repeat;
@@ -32,8 +32,6 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The containers' own files have the lines meanwhile, and a search stores them first.
 const LOGS_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const TIDY_INTERVAL: Duration = Duration::from_secs(3600);
-/// A disk with less free space counts as full.
-const FULL_BYTES: u64 = 4 << 20;
 const RECONNECT_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state between two samples.
@@ -61,7 +59,7 @@ struct Sampler {
     meter: Meter,
     backups: backups::Watch,
     pages: MaintenancePages,
-    is_disk_full: bool,
+    machine: machine::Watch,
 }
 
 impl Collector {
@@ -115,14 +113,14 @@ impl Collector {
             }
         };
         let backups = sampler.backups.look(data_root, &mut lock(&self.batch));
-        let disk = sampler.look_at_disk(data_root, &mut lock(&self.batch));
+        let machine = sampler.machine.look(data_root, &mut lock(&self.batch));
 
         // Whatever a failed sample has gathered is stored too.
         Store::of(data_root).append(&mut lock(&self.batch)).context("cannot store the samples")?;
         for application in taken.context("the engine does not answer")?? {
             judge_release(data_root, &application)?;
         }
-        backups.and(disk)
+        backups.and(machine)
     }
 }
 
@@ -187,27 +185,6 @@ impl Sampler {
 
         let closed = traffic.in_maintenance.iter().map(|service| owner_of(service).to_owned());
         self.pages.push(batch, time_s, &closed.collect());
-    }
-
-    /// Adds an event if the disk has become full, or has space again. A program may not be able to log that.
-    fn look_at_disk(&mut self, data_root: &Path, batch: &mut Batch) -> Result<()> {
-        let disk = rustix::fs::statvfs(data_root).context("cannot examine the disk")?;
-        // A tmpfs without a limit reports no blocks, and Btrfs no inodes.
-        let is_full = disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES
-            || disk.f_files > 0 && disk.f_favail == 0;
-        if std::mem::replace(&mut self.is_disk_full, is_full) != is_full {
-            let state = if is_full { "is full" } else { "has space again" };
-            let event = TimelineEvent {
-                time_s: Timestamp::now().seconds(),
-                kind: TimelineEventKind::Health,
-                text: format!("the server's disk {state}"),
-                is_problem: is_full,
-                is_site_wide: true,
-                ..TimelineEvent::default()
-            };
-            batch.push_event(SITE, event);
-        }
-        Ok(())
     }
 }
 

@@ -26,8 +26,8 @@ const ERROR_WORDS: [&str; 11] = [
 /// Returns the first line of each new kind, with the number of its lines. `troubled_minutes` has the start
 /// of each bad minute. Their lines are not normal, or the second outage of one cause would show nothing.
 ///
-/// Lines that look like errors come first. Among those, the ones that are new altogether do, and then the
-/// earliest, since a cause precedes its effects.
+/// Indented lines, such as the frames of a stack, come last. Lines that look like errors come first. Among
+/// those, the ones that are new altogether do, and then the earliest, since a cause precedes its effects.
 #[must_use]
 pub fn new_lines<'a>(
     before: &[Match],
@@ -57,7 +57,8 @@ pub fn new_lines<'a>(
     kinds.sort_by_cached_key(|(line, _)| {
         let text = String::from_utf8_lossy(&line.text).to_lowercase();
         let is_error = ERROR_WORDS.iter().any(|word| text.contains(word));
-        (!is_error, of_trouble.contains(&kind_of(line)), line.time)
+        let is_frame = line.text.first().is_some_and(u8::is_ascii_whitespace);
+        (is_frame, !is_error, of_trouble.contains(&kind_of(line)), line.time)
     });
     kinds.truncate(KINDS_MAX);
     kinds

@@ -427,20 +427,21 @@ fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
         "FATAL: role \"root\" does not exist",
         "[a1b2] ERROR no column total",
         "[c3d4] ERROR no column total",
+        "  raise error",
     ]);
 
     // The lines of an earlier outage are shown again, after those that are new altogether.
     let after_outage = new_lines(&before, &period, &[before[0].time.seconds()].into());
     assert_eq!(
         Vec::from_iter(after_outage.iter().map(|(line, _)| *line)),
-        [3, 2, 1, 0].map(|it| &period[it])
+        [3, 2, 1, 0, 5].map(|it| &period[it])
     );
 
     let new = new_lines(&before, &period, &[].into());
     let found = Vec::from_iter(
         new.iter().map(|(line, count)| (str::from_utf8(&line.text).unwrap(), *count)),
     );
-    assert_eq!(found, [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1)]);
+    assert_eq!(found, [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1), ("  raise error", 1)]);
 }
 
 #[test]

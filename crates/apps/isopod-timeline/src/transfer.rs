@@ -93,10 +93,8 @@ pub fn is_on_cluster(data_root: &Path, namespace: &str, name: &str) -> io::Resul
         return Ok(false);
     }
     let path = data_root.join(isopod_app::DIRECTORY).join(name).join(isopod_app::RECORD_FILE);
-    let record: isopod_app::Application = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
-        json => serde_json::from_slice(&json?)?,
-    };
+    let Some(json) = isopod_base::files::read(&path)? else { return Ok(true) };
+    let record: isopod_app::Application = serde_json::from_slice(&json)?;
     Ok(record.place == isopod_app::Place::Cluster { namespace: namespace.to_owned() })
 }
 
