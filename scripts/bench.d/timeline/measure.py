@@ -20,6 +20,7 @@ SERVICES = ["db", "web", "worker"]
 LOG_BYTES = float(os.environ.get("LOG_GB", "10")) * 1e9
 IDLE_S = int(os.environ.get("IDLE_S", "300"))
 RUNS = int(os.environ.get("RUNS", "5"))
+LOAD_S = min(60, IDLE_S)
 DATA_ROOT = Path("/var/lib/isopod")
 DAY_S = 24 * 3600
 PROJECT = """
@@ -82,7 +83,7 @@ def timed(words, pause_s=0.0):
 def deploy(name, project=PROJECT):
     Path(name).mkdir(exist_ok=True)
     Path(name, "compose.yaml").write_text(project.replace("NAME", name))
-    run("isopod", "up", name)
+    run("isopod", "up", "--detach", name)
 
 
 def create_applications():
@@ -165,7 +166,7 @@ def measure_proxy():
     """The worker's counting cannot be turned off. This is all the rest: the samples of a proxy under load."""
     others = "engine|site-server|proxy$"
     before = cpu_ms("proxy .*worker"), cpu_ms(others)
-    output = run("wrk", "-t1", "-c8", "-d60s", "-H", "Host: app0.test", "http://127.0.0.1/")
+    output = run("wrk", "-t1", "-c8", f"-d{LOAD_S}s", "-H", "Host: app0.test", "http://127.0.0.1/")
     worker_ms, others_ms = cpu_ms("proxy .*worker") - before[0], cpu_ms(others) - before[1]
     requests = output.split(" requests in")[0].split()[-1]
     report(f"a minute's samples, beside the proxy's {requests} requests", f"{others_ms / worker_ms:.1%}", "2 %")

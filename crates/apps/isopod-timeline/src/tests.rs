@@ -441,7 +441,10 @@ fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
     let found = Vec::from_iter(
         new.iter().map(|(line, count)| (str::from_utf8(&line.text).unwrap(), *count)),
     );
-    assert_eq!(found, [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1), ("  raise error", 1)]);
+    assert_eq!(
+        found,
+        [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1), ("  raise error", 1)]
+    );
 }
 
 #[test]

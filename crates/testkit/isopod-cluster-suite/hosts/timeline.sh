@@ -4,6 +4,9 @@
 
 . "$HOSTS/move.sh"
 
+# on HOST COMMAND...: the same as that command, but a server then uses its own cluster.
+on() { env -u KUBECONFIG on "$@"; }
+
 # write_shop: prints a project whose orders fail while its variable BROKEN is set.
 write_shop() {
     cat <<'YAML'
@@ -49,6 +52,9 @@ has() {
     jq -c 'del(.times_s) | walk(if type == "array" then map(values) else . end)' timeline.json
     return 1
 }
+
+# requests: prints the number of requests in the last timeline that was read.
+requests() { jq '.domains[0].requests | add' timeline.json; }
 
 # has_event HOST PATTERN
 has_event() { has "$1" "any(.events[].text; test(\"$2\"))"; }

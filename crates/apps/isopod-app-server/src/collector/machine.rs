@@ -49,7 +49,9 @@ impl Watch {
         let cores = std::thread::available_parallelism()?.get();
         let is_overloaded = load >= OVERLOAD[usize::from(self.is_overloaded)] * cores as f64;
         match (std::mem::replace(&mut self.is_overloaded, is_overloaded), is_overloaded) {
-            (false, true) => note(true, &format!("the server's load is {load:.0}, on {cores} cores")),
+            (false, true) => {
+                note(true, &format!("the server's load is {load:.0}, on {cores} cores"))
+            }
             (true, false) => note(false, "the server's load is normal again"),
             _ => {}
         }

@@ -300,6 +300,7 @@ pub(super) mod tests {
             part: "disk".into(),
             key: "/".into(),
             message: message.into(),
+            ..Alert::test()
         };
 
         let result = Webhook::new(&url, Some(format)).and_then(|webhook| webhook.send(&alert, "a"));
