@@ -327,7 +327,7 @@ pub(super) mod tests {
             part: "disk".into(),
             key: "/".into(),
             message: message.into(),
-            since_s: 0,
+            ..Alert::test()
         };
 
         let result = Webhook::new(&url, Some(format)).and_then(|webhook| webhook.send(&alert, "a"));
