@@ -7,8 +7,10 @@
 #   scripts/long.sh run ID   runs one step, and records nothing
 . "$(dirname "$0")/setup.sh"
 
-# The limit for the size of the release build's isopod.
+# The limits for the release build: its isopod, and the files of its two base images.
 max_bytes=85000000
+max_base_bytes=7500000
+max_minimal_bytes=4800000
 
 # The steps build/COMMIT make the old versions that the tests of upgrades start from: 622ee6e9 is 0.3.0,
 # c87baaba is 0.2.0, and de186f59 and 1b831ed8 are two builds of 0.1.0.
@@ -54,7 +56,11 @@ run_step() {
     build/arm64) build_arm64 ;;
     build/clients) scripts/package-client --url https://example.org/isopod "$target/client/packages" ;;
     build/release) build_release ;;
-    release/size) [ "$(wc -c <"$isopod")" -le $max_bytes ] || fail "$isopod has more than $max_bytes bytes" ;;
+    release/size)
+        check_size isopod "$(wc -c <"$isopod")" $max_bytes
+        check_base_image $max_base_bytes
+        check_base_image $max_minimal_bytes --minimal
+        ;;
     release/e2e | release/toolbox) cargo xtask test "${1#*/}" ;;
     demo/guestbook) scripts/demo ;;
     demo/*) scripts/demo "${1#*/}" ;;
@@ -67,6 +73,21 @@ run_step() {
     peer/conformance) as_root env "PATH=$PATH" scripts/conformance ;;
     *) fail "there is no step $1: see scripts/long.sh list" ;;
     esac
+}
+
+# check_size NAME BYTES LIMIT
+check_size() {
+    note "$1: $2 bytes"
+    [ "$2" -gt 0 ] || fail "$1 is empty"
+    [ "$2" -le "$3" ] || fail "$1 has more than $3 bytes"
+}
+
+# check_base_image LIMIT [OPTION]: counts the unpacked files, as `docker images` does.
+check_base_image() {
+    archive=$target/base-image.tar
+    "$isopod" package base --output "$archive" ${2:+"$2"}
+    layer=$(tar -xOf "$archive" manifest.json | cut -d'"' -f8)
+    check_size "package base ${2:-}" "$(tar -xOf "$archive" "$layer" | tar -xzO | wc -c)" "$1"
 }
 
 # build_release: also links the programs where the runner expects them. Unlike cargo's own, these

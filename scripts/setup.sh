@@ -91,7 +91,7 @@ have_rust() {
 
 # release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
 # would be a tenth of its size. Cargo's profiles have no setting for them, so a flag turns them off, and
-# isopod's build.rs drops the tables that remain.
+# the build scripts drop the tables that remain. $release_profile names another profile than release.
 # The programs name no folder of this machine, so the same commit builds the same bytes elsewhere.
 release() {
     # Windows requires the tables.
@@ -109,7 +109,8 @@ release() {
     done
 
     CC_SHELL_ESCAPED_FLAGS=1 CFLAGS="${CFLAGS:-}$c_flags" \
-        cargo build --release --locked --config "target.'cfg(all())'.rustflags = [$rust_flags]" "$@"
+        cargo build --profile "${release_profile:-release}" --locked \
+        --config "target.'cfg(all())'.rustflags = [$rust_flags]" "$@"
 }
 
 # rename_folder FOLDER NAME: extends $rust_flags and $c_flags, so that the compilers write NAME for FOLDER.
@@ -152,6 +153,18 @@ cross_toolchain() {
     export "CARGO_TARGET_$(echo "$triple" | tr a-z- A-Z_)_LINKER=$1-linux-gnu-gcc"
 }
 
+# build_toolbox TRIPLE: makes isobox and isobox-minimal as small as images need them, beside isopod.
+build_toolbox() (
+    release_profile=toolbox
+    # zstd then has one copy of each loop, and not one for each level and processor: see its lib/README.md.
+    CFLAGS="${CFLAGS:-} -DZSTD_NO_INLINE -DDYNAMIC_BMI2=0"
+    CFLAGS="$CFLAGS -DHUF_FORCE_DECOMPRESS_X1 -DZSTD_FORCE_DECOMPRESS_SEQUENCES_SHORT"
+    release --target "$1" --package isobox --features minimal
+
+    mkdir -p "$target/$1/release"
+    ln -f "$target/$1/toolbox/isobox" "$target/$1/toolbox/isobox-minimal" "$target/$1/release/"
+)
+
 # build [CPU DEBIAN_ARCHITECTURE]: makes the release binaries, by default for this machine. $isopod is
 # the main one's path afterwards.
 # shellcheck disable=SC2120
@@ -165,7 +178,8 @@ build() {
     scripts/build-dashboard
     # One build compiles the shared crates once. The small binaries then get the features that isopod
     # needs of them, which adds some hundred kilobytes.
-    release --target "$triple" --package isopod --package isobox --package isopod-apk-cli --package isopod-init
+    release --target "$triple" --package isopod --package isopod-apk-cli --package isopod-init
+    build_toolbox "$triple"
     isopod=$target/$triple/release/isopod
     note "$isopod: $(($(wc -c <"$isopod") / 1024)) KiB, one static file"
 }

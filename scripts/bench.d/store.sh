@@ -3,7 +3,7 @@
 need etcd-client iproute2 jq
 use_current_etcd
 # The packages that are built already are named too, so that no dependency is built anew for others.
-release --package isopod --package isobox --package isopod-store-suite \
+release --package isopod --package isopod-store-suite \
     --package isopod-store --bin isopod-store-load --example durable_puts
 say "Store: isopod beside $(etcd --version | head -n 1)"
 

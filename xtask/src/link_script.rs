@@ -1,9 +1,9 @@
 //! The linker script of `isopod`'s release build. Its build script includes this file, so it uses
 //! only `std`.
 //!
-//! The script drops the unwind tables, and keeps the code and constants of a container's start
-//! together. The kernel maps a file in windows of 64 KiB, one page fault each. Spread among the
-//! other parts, the runtime touches a third more of them, which shows in a process that lives for 6 ms.
+//! The script keeps the code and constants of a container's start together. The kernel maps a file in
+//! windows of 64 KiB, one page fault each. Spread among the other parts, the runtime touches a third
+//! more of them, which shows in a process that lives for 6 ms.
 //!
 //! A pattern sees a file's whole path, and its `*` also matches `/`. So no pattern may be satisfied
 //! by a folder's name, or the program would depend on where it is built.
@@ -16,26 +16,14 @@ const CRATES: &str = "alloc compiler_builtins core hashbrown isopod_base isopod_
 /// The length of the hash that follows a crate's name in the names of its files.
 const HASH_DIGITS: usize = 16;
 
-/// A release aborts on panic, so it needs no unwind tables, which take 6 MB. Even with
-/// `-Cforce-unwind-tables=no`, LLVM writes one for each function that has a destructor to run.
-///
-/// Without tables libgcc aborts when it is asked for a backtrace, and under `RUST_BACKTRACE` every
-/// `anyhow` error asks. So a call that does nothing takes that function's place, and backtraces are
-/// empty. A stripped binary's had no names anyway.
-///
-/// GNU ld must keep the sections that the C start-up files refer to. LLD drops them all.
-const NO_UNWIND_TABLES: &str = "
-    SECTIONS {
-        /DISCARD/ : {
-            EXCLUDE_FILE(*crt?.o *crtbegin.o *crtbegin?.o *crtend.o *crtend?.o) *(.eh_frame)
-        }
-    } INSERT BEFORE .text;
-    _Unwind_Backtrace = sched_yield;
-";
+/// A release has no unwind tables. Without them libgcc aborts when it is asked for a backtrace, and
+/// under `RUST_BACKTRACE` every `anyhow` error asks. So a call that does nothing takes that function's
+/// place, and backtraces are empty. A stripped binary's had no names anyway.
+const NO_BACKTRACES: &str = "_Unwind_Backtrace = sched_yield;\n";
 
 /// Returns the whole script.
 pub(crate) fn text() -> String {
-    section("text") + &section("rodata") + NO_UNWIND_TABLES
+    section("text") + &section("rodata") + NO_BACKTRACES
 }
 
 /// Returns the script for an output section with the crates' part of `.name`.

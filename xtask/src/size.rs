@@ -30,11 +30,11 @@ pub(crate) fn report(root: &Path) -> Result<String> {
         .current_dir(root)
         .args([
             "build",
-            "--release",
+            "--profile=toolbox",
             "--package",
             "isobox",
             "--config",
-            "profile.release.strip=false",
+            "profile.toolbox.strip=false",
         ])
         .args(["--target-dir", "target/size"])
         .status()
@@ -45,7 +45,7 @@ pub(crate) fn report(root: &Path) -> Result<String> {
     let host = Command::new("rustc").arg("-vV").output().context("run rustc")?;
     let host = String::from_utf8_lossy(&host.stdout);
     let host = host.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc's host")?;
-    let binary = root.join("target/size").join(host).join("release/isobox");
+    let binary = root.join("target/size").join(host).join("toolbox/isobox");
     let bytes = std::fs::read(&binary).with_context(|| format!("read {}", binary.display()))?;
     let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
     for (name, size) in symbols(&bytes).context("the binary's table of symbols")? {

@@ -1,5 +1,7 @@
 //! Gives the binary its version and its linkage.
 
+#[path = "../../../xtask/src/release_link.rs"]
+mod release_link;
 #[path = "../../../xtask/src/stamp.rs"]
 mod stamp;
 #[path = "../../../xtask/src/static_link.rs"]
@@ -12,7 +14,8 @@ fn main() -> std::io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
     stamp::emit(Path::new("../../.."));
     add_shortcuts();
-    static_link::emit()
+    static_link::emit()?;
+    release_link::emit("")
 }
 
 /// Links `target/PROFILE/{isobox,isopod}` to the binaries. The workspace always names its target, so

@@ -16,6 +16,7 @@ const GROUPS: &[Group] = &[
     Group { name: "image", summary: "Manage images" },
     Group { name: "jobs", summary: "List and run the scheduled jobs of an application" },
     Group { name: "network", summary: "Manage networks" },
+    Group { name: "plugin", summary: "Manage volume and log plugins" },
     Group { name: "proxy", summary: "Manage the reverse proxy that serves domains with HTTPS" },
     Group { name: "socket", summary: "Manage limited API sockets" },
     Group { name: "system", summary: "Manage the engine" },

@@ -159,16 +159,16 @@ const ROUTES: &[Route] = routes! {
     POST "/networks/{name}/disconnect" networks::disconnect => Network(P::NetworksConnect);
 
     GET "/plugins" plugins::list => Closed;
-    GET "/plugins/privileges" plugins::refuse => Closed;
-    POST "/plugins/pull" plugins::refuse => Closed;
-    POST "/plugins/create" plugins::refuse => Closed;
-    GET "/plugins/{name}/json" plugins::missing => Closed;
-    DELETE "/plugins/{name}" plugins::missing => Closed;
-    POST "/plugins/{name}/enable" plugins::missing => Closed;
-    POST "/plugins/{name}/disable" plugins::missing => Closed;
-    POST "/plugins/{name}/push" plugins::missing => Closed;
-    POST "/plugins/{name}/upgrade" plugins::missing => Closed;
-    POST "/plugins/{name}/set" plugins::missing => Closed;
+    GET "/plugins/privileges" plugins::privileges => Closed;
+    POST "/plugins/pull" plugins::pull => Closed;
+    POST "/plugins/create" plugins::create => Closed;
+    GET "/plugins/{name}/json" plugins::inspect => Closed;
+    DELETE "/plugins/{name}" plugins::remove => Closed;
+    POST "/plugins/{name}/enable" plugins::enable => Closed;
+    POST "/plugins/{name}/disable" plugins::disable => Closed;
+    POST "/plugins/{name}/push" plugins::push => Closed;
+    POST "/plugins/{name}/upgrade" plugins::upgrade => Closed;
+    POST "/plugins/{name}/set" plugins::set => Closed;
 
     POST "/swarm/init" swarm::unsupported => Closed;
     POST "/swarm/join" swarm::unsupported => Closed;

@@ -10,7 +10,7 @@ use isopod_command::Completer;
 pub use isopod_command::Operands;
 
 use crate::session::Session;
-use crate::{build, cert, container, image, network, proxy, socket, system, volume};
+use crate::{build, cert, container, image, network, plugin, proxy, socket, system, volume};
 
 /// A command at work; its result is the exit code.
 pub type Running = Pin<Box<dyn Future<Output = Result<i32>>>>;
@@ -30,6 +30,8 @@ pub enum Names {
     Volumes,
     /// Networks.
     Networks,
+    /// Plugins.
+    Plugins,
 }
 
 impl Completer for Names {
@@ -43,6 +45,7 @@ impl Completer for Names {
             Self::Images => "images --format '{{.Repository}}:{{.Tag}}'",
             Self::Volumes => "volume ls -q",
             Self::Networks => "network ls --format '{{.Name}}'",
+            Self::Plugins => "plugin ls --format '{{.Name}}'",
         })
     }
 }
@@ -58,6 +61,7 @@ pub fn all() -> impl Iterator<Item = &'static Command> {
         image::COMMANDS,
         volume::COMMANDS,
         network::COMMANDS,
+        plugin::COMMANDS,
         proxy::COMMANDS,
         socket::COMMANDS,
         system::COMMANDS,

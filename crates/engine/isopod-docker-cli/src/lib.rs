@@ -18,6 +18,7 @@ pub mod identity;
 pub mod image;
 mod network;
 pub mod output;
+mod plugin;
 pub mod prompt;
 mod proxies;
 pub mod proxy;

@@ -32,6 +32,7 @@ mod lenient;
 mod members;
 mod mount;
 mod network;
+mod plugin;
 mod progress;
 mod registry;
 mod socket;
@@ -68,6 +69,7 @@ pub use network::{
     NetworkDisconnectRequest, NetworkInspect, NetworkSettings, NetworkingConfig,
     NetworksPruneReport, Port, PortBinding, PortMap,
 };
+pub use plugin::{Plugin, PluginPrivilege};
 pub use progress::{JsonError, JsonMessage, JsonProgress, PushResult};
 pub use registry::{
     AuthConfig, AuthResponse, Descriptor, DistributionInspect, IndexInfo, Platform,

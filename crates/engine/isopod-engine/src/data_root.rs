@@ -11,7 +11,7 @@ use std::path::Path;
 /// Format versions that this engine writes. `layout` covers the directories themselves; raise it
 /// for any change that an older engine must not ignore.
 const FORMATS: &[(&str, u32)] =
-    &[("layout", 1), ("container", 1), ("volume", 1), ("network", 1), ("socket", 1)];
+    &[("layout", 1), ("container", 1), ("volume", 1), ("network", 1), ("socket", 1), ("plugin", 1)];
 
 /// Paths that identify the data root of another container engine.
 const FOREIGN_MARKERS: &[(&str, &str)] = &[

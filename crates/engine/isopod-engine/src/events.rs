@@ -245,6 +245,7 @@ fn matches_one(event: &Event, key: &str, value: &str) -> bool {
         "container" => named(EventType::Container),
         "volume" => named(EventType::Volume),
         "network" => named(EventType::Network),
+        "plugin" => named(EventType::Plugin),
         "daemon" => named(EventType::Daemon),
         "image" => {
             let is_it = event.actor_id == value

@@ -91,6 +91,7 @@ pub use logs::LogService;
 pub use model::*;
 pub use networks::{NetworkOptions, TakeOver, network_names, predefined_network_id};
 pub use networks::{NetworkService, OverlayDriver};
+pub use plugins::PluginService;
 pub use spec::{SpecService, apparmor_profile};
 pub use streams::{Attached, InputSink, OutputStream};
 pub use system::SystemService;

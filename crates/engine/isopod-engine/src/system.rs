@@ -8,6 +8,7 @@ use crate::host::{Host, total_memory};
 use crate::images::ImageService;
 use crate::inspect::InspectService;
 use crate::live::LiveSettings;
+use crate::plugins::{Capability, Plugins};
 use crate::volumes::VolumeService;
 use crate::{Config, DiskUsage, Info, ListContainers, ListImages, Status, Version};
 use isopod_base::times::Timestamp;
@@ -28,6 +29,7 @@ pub struct SystemService {
     settings: Arc<LiveSettings>,
     containers: Arc<ContainerStore>,
     images: Arc<ImageService>,
+    plugins: Arc<Plugins>,
     volumes: Arc<VolumeService>,
     inspector: Arc<InspectService>,
 
@@ -44,6 +46,7 @@ impl SystemService {
         settings: &Arc<LiveSettings>,
         containers: &Arc<ContainerStore>,
         images: &Arc<ImageService>,
+        plugins: &Arc<Plugins>,
         volumes: &Arc<VolumeService>,
         inspector: &Arc<InspectService>,
         id: &str,
@@ -55,6 +58,7 @@ impl SystemService {
             settings: Arc::clone(settings),
             containers: Arc::clone(containers),
             images: Arc::clone(images),
+            plugins: Arc::clone(plugins),
             volumes: Arc::clone(volumes),
             inspector: Arc::clone(inspector),
             id: id.to_owned(),
@@ -146,10 +150,12 @@ impl SystemService {
             address_pools: pools.map(|pool| (pool.base.to_string(), pool.size)).collect(),
             labels: live.labels.clone(),
             volume_drivers: std::iter::once("local".to_owned())
-                .chain(self.volumes.plugin_names())
+                .chain(self.plugins.names(Capability::Volume))
                 .collect(),
             log_driver: self.config.log_driver.clone(),
-            log_drivers: crate::logs::Driver::NAMES.map(str::to_owned).to_vec(),
+            log_drivers: (crate::logs::Driver::NAMES.map(str::to_owned).into_iter())
+                .chain(self.plugins.names(Capability::Log))
+                .collect(),
             network_drivers: ["bridge", "host", "macvlan", "null"].map(str::to_owned).to_vec(),
             insecure_registries: live.insecure_registries.clone(),
             registry_mirrors: live.registry_mirrors.clone(),

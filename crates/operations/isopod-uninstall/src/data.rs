@@ -20,7 +20,7 @@ use crate::phase::Step;
 use crate::{mounts, say, warn};
 
 /// The entries that the engine creates in its exec root.
-const EXEC_ROOT: [&str; 17] = [
+const EXEC_ROOT: [&str; 18] = [
     "apps",
     "containers",
     "cri.sock",
@@ -29,6 +29,7 @@ const EXEC_ROOT: [&str; 17] = [
     "ingress-v1.sock.new",
     "network",
     "node-lease.json",
+    "plugins",
     "pod-network",
     "pods",
     "proxy",
@@ -66,6 +67,7 @@ const DATA_ROOT: &[&str] = &[
     "images",
     "init",
     "logs-v2",
+    "plugins",
     "proxy",
     "site",
     "swarm",

@@ -72,7 +72,7 @@ impl Fields {
                 .flat_map(|&id| self.value(database, id, self.reverse))
                 .flat_map(|node| node.strings())
                 .collect();
-            names.sort_by(|a, b| name_order(a, b));
+            isopod_sort::sort_by(&mut names, |a, b| name_order(a, b));
             names.dedup();
             Some(Node::List(Node::texts(names)))
         };

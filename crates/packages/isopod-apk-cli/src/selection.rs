@@ -152,7 +152,7 @@ pub(crate) fn upgraded_from(database: &Database<'_>, id: PackageId) -> Option<Pa
 
 /// Sorts packages for display and removes repetitions.
 pub(crate) fn sort(database: &Database<'_>, ids: &mut Vec<PackageId>) {
-    ids.sort_by(|&a, &b| {
+    isopod_sort::sort_by(ids, |&a, &b| {
         database.universe[a].info.display_order(&database.universe[b].info).then(a.cmp(&b))
     });
     ids.dedup();
@@ -166,7 +166,7 @@ pub(crate) fn expand_name(database: &Database<'_>, pattern: &str) -> Vec<String>
         .filter(|name| *name == pattern || glob::matches(pattern.as_bytes(), name.as_bytes()))
         .map(String::from)
         .collect();
-    names.sort();
+    isopod_sort::sort(&mut names);
     names.dedup();
     names
 }

@@ -108,7 +108,7 @@ impl Database<'_> {
         let mut directories: Vec<_> =
             self.installed.values().flat_map(|package| &package.directories).collect();
         // Where packages disagree, an explicit owner or mode wins over the default.
-        directories.sort_by_key(|directory| {
+        isopod_sort::sort_by_key(&mut directories, |directory| {
             directory.acl != isopod_apk_format::installed::Directory::new(b"").acl
         });
         for directory in directories

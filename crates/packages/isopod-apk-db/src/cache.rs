@@ -84,7 +84,7 @@ impl<'a> Database<'a> {
         urls.extend(
             repositories.map(|(_, repository)| repository.package_url(&package.info, self.arch())),
         );
-        urls.sort_by_key(|url| is_remote(url));
+        isopod_sort::sort_by_key(&mut urls, |url| is_remote(url));
         urls
     }
 

@@ -211,7 +211,7 @@ pub fn in_parallel<T: Sync, R: Send, E: Send>(
         }
         results
     });
-    results.sort_by_key(|(index, _)| *index);
+    isopod_sort::sort_by_key(&mut results, |(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

@@ -131,6 +131,6 @@ pub(crate) fn store(database: &Directory, number: u64, text: &str) -> io::Result
 fn numbers(directory: &Directory) -> Vec<u64> {
     let mut numbers: Vec<_> =
         directory.names().unwrap_or_default().iter().filter_map(|name| name.parse().ok()).collect();
-    numbers.sort_unstable();
+    isopod_sort::sort(&mut numbers);
     numbers
 }

@@ -38,7 +38,7 @@ impl Lock {
     #[must_use]
     pub fn to_text(&self) -> String {
         let mut packages: Vec<_> = self.packages.iter().collect();
-        packages.sort_by(|a, b| a.display_order(b));
+        isopod_sort::sort_by(&mut packages, |a, b| a.display_order(b));
         format!("{HEADER}\nworld {}\n\n{}", self.world.join(" "), records::to_text(packages))
     }
 }

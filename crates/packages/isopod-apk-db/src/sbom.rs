@@ -21,7 +21,7 @@ pub fn spdx(name: &str, distribution: &str, packages: &[&PackageInfo], time: u64
         let requires = Dependency::list(&info.depends).filter(|dependency| !dependency.conflict);
         let mut needed: Vec<_> =
             requires.filter_map(|dependency| providers.get(dependency.name)).collect();
-        needed.sort_by(|a, b| a.display_order(b));
+        isopod_sort::sort_by(&mut needed, |a, b| a.display_order(b));
         needed.dedup();
         relationships
             .extend(needed.into_iter().map(|other| relation(element(info), "DEPENDS_ON", other)));

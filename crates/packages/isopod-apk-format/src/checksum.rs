@@ -144,7 +144,7 @@ impl std::io::Write for Hasher {
 #[must_use]
 pub fn xattr_checksum(xattrs: &[(Vec<u8>, Vec<u8>)]) -> Checksum {
     let mut sorted: Vec<_> = xattrs.iter().collect();
-    sorted.sort();
+    isopod_sort::sort(&mut sorted);
     let mut hasher = Hasher::new(false);
     for part in sorted.iter().flat_map(|(name, value)| [name, value]) {
         hasher.update(&(part.len() as u32).to_be_bytes());

@@ -126,7 +126,7 @@ impl<'a> Report<'_, '_, 'a> {
         let world = self.world.iter().filter(|edge| verdict(None, edge) == Some(satisfied));
         let mut items: Vec<_> = world.map(|edge| format!("world[{}]", edge.dependency)).collect();
         let mut owners = self.chosen.clone();
-        owners.sort_by_key(|&owner| graph.nodes[owner].id);
+        isopod_sort::sort_by_key(&mut owners, |&owner| graph.nodes[owner].id);
         for &(name, _) in &node.provides {
             for &owner in &owners {
                 for edge in graph.nodes[owner].depends.iter().filter(|edge| edge.name == name) {
@@ -161,7 +161,7 @@ impl<'a> Report<'_, '_, 'a> {
         let mut required_by: Vec<_> =
             world.map(|edge| format!("world[{}]", edge.dependency)).collect();
         let mut owners = self.chosen.clone();
-        owners.sort_by_key(|&owner| graph.nodes[owner].id);
+        isopod_sort::sort_by_key(&mut owners, |&owner| graph.nodes[owner].id);
         for owner in owners {
             let edges = graph.nodes[owner].depends.iter().filter(needs_it);
             required_by.extend(edges.map(|edge| self.constraint_text(owner, &edge.dependency)));

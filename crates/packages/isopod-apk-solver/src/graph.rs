@@ -103,7 +103,7 @@ impl<'a> Graph<'a> {
             next_rank: 0,
         };
         let mut world: Vec<_> = request.world.iter().map(|text| Dependency::parse(text)).collect();
-        world.sort_by(|a, b| name_order(a.name, b.name));
+        isopod_sort::sort_by(&mut world, |a, b| name_order(a.name, b.name));
         graph.world = world.into_iter().map(|dependency| graph.edge(dependency)).collect();
         for position in 0..graph.world.len() {
             graph.visit(graph.world[position].name);
@@ -204,7 +204,7 @@ impl<'a> Graph<'a> {
     /// Fills in the reverse edges.
     fn link(&mut self) {
         let mut nodes: Vec<_> = self.nodes.iter().collect();
-        nodes.sort_by(|a, b| name_order(&a.info().name, &b.info().name));
+        isopod_sort::sort_by(&mut nodes, |a, b| name_order(&a.info().name, &b.info().name));
         for node in nodes {
             let provided = node.provides.iter().map(|&(name, _)| name);
             for edge in &node.depends {

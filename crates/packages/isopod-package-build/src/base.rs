@@ -39,6 +39,8 @@ const UNLINKED: [&str; 4] = ["dpkg", "dpkg-deb", "rpm", "rpm2cpio"];
 #[derive(Debug)]
 pub(crate) struct Sources<'a> {
     pub(crate) isobox: Option<&'a str>,
+    /// Whether the default toolbox is `isobox-minimal`.
+    pub(crate) is_minimal: bool,
     pub(crate) apk: Option<&'a str>,
     pub(crate) ca_bundle: Option<&'a str>,
     /// The release of Alpine whose packages the image installs, such as `3.23.0`.
@@ -53,12 +55,13 @@ pub(crate) fn write_repository(
 ) -> Result<(), Error> {
     let directory = path.join(host_arch());
     let read = |path: &Path| std::fs::read(path).map_err(Error::io(path.display()));
-    let isobox = program(sources.isobox, "isobox")?;
+    let name = if sources.is_minimal { "isobox-minimal" } else { "isobox" };
+    let isobox = program(sources.isobox, name, "isobox")?;
     let applets = list_applets(&isobox)?;
     let apk = if sources.apk.is_none() && has_apk(&isobox) {
         None
     } else {
-        Some(read(&program(sources.apk, "apk")?)?)
+        Some(read(&program(sources.apk, "apk", "apk")?)?)
     };
     let bundle = sources.ca_bundle.or(CA_BUNDLES.into_iter().find(|path| Path::new(path).exists()));
     let bundle = bundle.ok_or_else(|| {
@@ -110,8 +113,8 @@ fn has_apk(isobox: &Path) -> bool {
 }
 
 /// Returns the `given` path, or else that of the program `name` beside this executable. A path that
-/// cannot be examined counts as missing, and the error then asks for the flag.
-fn program(given: Option<&str>, name: &str) -> Result<PathBuf, Error> {
+/// cannot be examined counts as missing, and the error then asks for `flag`.
+fn program(given: Option<&str>, name: &str, flag: &str) -> Result<PathBuf, Error> {
     // `apk` is installed as `isopod-apk`, so that it does not hide the host's own.
     let beside = || {
         let own = std::env::current_exe().ok()?;
@@ -120,7 +123,7 @@ fn program(given: Option<&str>, name: &str) -> Result<PathBuf, Error> {
             .find(|path| path.is_file())
     };
     given.and_then(|path| std::path::absolute(path).ok()).or_else(beside).ok_or_else(|| {
-        Error::Refused(format!("there is no {name} beside isopod: pass --{name} FILE"))
+        Error::Refused(format!("there is no {name} beside isopod: pass --{flag} FILE"))
     })
 }
 

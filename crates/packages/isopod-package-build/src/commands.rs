@@ -126,6 +126,7 @@ pub(crate) static PACKAGE: [Command; 6] = [
                 list("keyring", 'k', "Put this public key into /etc/apk/keys").named("FILE"),
                 text("out-dir", NO_LETTER, "Also add the image's packages to this repository")
                     .named("DIR"),
+                boolean("minimal", NO_LETTER, "Hold only the shell, the core applets and apk"),
                 text("isobox", NO_LETTER, "Use this toolbox binary").named("FILE"),
                 text("apk", NO_LETTER, "Use this apk binary instead of the toolbox's")
                     .named("FILE"),
@@ -283,8 +284,14 @@ fn build_image(flags: &Parsed) -> Result<(), Error> {
 }
 
 fn build_base(flags: &Parsed) -> Result<(), Error> {
+    if flags.on("minimal") && flags.given("isobox") {
+        let conflict = "--minimal and --isobox both choose the toolbox: pass only one";
+        return Err(Error::Refused(conflict.to_owned()));
+    }
+
     let mut sources = base::Sources {
         isobox: flags.get("isobox"),
+        is_minimal: flags.on("minimal"),
         apk: flags.get("apk"),
         ca_bundle: flags.get("ca-bundle"),
         alpine_release: None,

@@ -83,6 +83,20 @@ fn the_base_image_has_a_binary_for_apk_only_if_the_toolbox_lacks_it() {
 }
 
 #[test]
+fn the_minimal_image_has_the_minimal_toolbox() {
+    check(
+        r#"ln "$ISOPOD" isopod 2>/dev/null || cp "$ISOPOD" isopod
+        ./isopod package base --minimal -o base.tar 2>&1 | grep -o 'no isobox-minimal beside isopod'
+        printf '#!/bin/sh\necho bin/few\n' >isobox-minimal; chmod +x isobox-minimal
+        ./isopod package base --minimal --ca-bundle key -o base.tar 2>/dev/null
+        tar -xOf base.tar "$(tar -xOf base.tar manifest.json | cut -d'"' -f8)" >layer
+        tar -xOf layer bin/isobox | cmp - isobox-minimal && tar -tf layer bin/few"#,
+        "no isobox-minimal beside isopod
+        bin/few",
+    );
+}
+
+#[test]
 fn debian_packages_are_converted_and_snapshots_keep_old_versions() {
     check(
         r#"deb() {

@@ -120,6 +120,11 @@ pub enum OutletKind {
     Gelf(GelfConfig),
     /// Fluentd or Fluent Bit.
     Fluentd(FluentdConfig),
+    /// A managed log plugin.
+    Plugin {
+        /// The FIFO that it reads. The engine replaces the file when the plugin restarts.
+        fifo: PathBuf,
+    },
 }
 
 /// Settings of the `gelf` driver.

@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 pub const MESSAGE_LIMIT_BYTES: usize = 1 << 20;
 
 // Field numbers.
-const SOURCE: u64 = 1;
-const TIME: u64 = 2;
-const LINE: u64 = 3;
-const PARTIAL: u64 = 4;
+pub(crate) const SOURCE: u64 = 1;
+pub(crate) const TIME: u64 = 2;
+pub(crate) const LINE: u64 = 3;
+pub(crate) const PARTIAL: u64 = 4;
 const ATTRIBUTE: u64 = 15;
 
 // Protobuf wire types.
@@ -58,13 +58,11 @@ pub(crate) fn encode(
     out.extend_from_slice(&[0; 4]);
 
     put_bytes(SOURCE, source.as_bytes(), out);
-    varint::put(out, TIME << 3 | VARINT);
-    varint::put(out, time_ns.cast_unsigned());
+    put_number(TIME, time_ns.cast_unsigned(), out);
     let whole = line.strip_suffix(b"\n");
     put_bytes(LINE, whole.unwrap_or(line), out);
     if whole.is_none() {
-        varint::put(out, PARTIAL << 3 | VARINT);
-        varint::put(out, 1);
+        put_number(PARTIAL, 1, out);
     }
     out.extend_from_slice(attributes);
 
@@ -145,8 +143,14 @@ fn each_field(mut rest: &[u8], mut visit: impl FnMut(u64, Value<'_>) -> Option<(
     Some(())
 }
 
+/// Appends a varint field.
+pub(crate) fn put_number(field: u64, value: u64, out: &mut Vec<u8>) {
+    varint::put(out, field << 3 | VARINT);
+    varint::put(out, value);
+}
+
 /// Appends a length-delimited field.
-fn put_bytes(field: u64, value: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn put_bytes(field: u64, value: &[u8], out: &mut Vec<u8>) {
     varint::put(out, field << 3 | BYTES);
     varint::put(out, value.len() as u64);
     out.extend_from_slice(value);

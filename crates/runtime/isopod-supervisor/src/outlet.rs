@@ -1,4 +1,4 @@
-//! Delivery of log lines to a collector: syslog, journald, GELF or fluentd.
+//! Delivery of log lines to a collector: syslog, journald, GELF, fluentd or a log plugin.
 //!
 //! Lines wait in a bounded queue while the collector is unreachable, and the oldest are dropped
 //! when it is full. In blocking mode a slow collector also slows the container down.
@@ -6,9 +6,11 @@
 mod connection;
 mod fluentd;
 mod gelf;
+mod plugin;
 mod syslog;
 
 use crate::config::{OutletConfig, OutletKind};
+use crate::exit::now_ns;
 use connection::Connection;
 use fluentd::{Entry, Partial};
 use isopod_base::times::Timestamp;
@@ -56,9 +58,14 @@ pub(crate) fn check(kind: &OutletKind) -> io::Result<()> {
 
 impl Outlet {
     pub(crate) fn new(config: OutletConfig) -> Self {
+        // A plugin takes a FIFO without a writer for the end of the log, so that is opened at once.
+        // After a failure, the first line tries again.
+        let is_plugin = matches!(config.kind, OutletKind::Plugin { .. });
+        let connection = is_plugin.then(|| Connection::open(&config.kind).ok()).flatten();
+
         Self {
             config,
-            connection: None,
+            connection,
             retry_at: None,
             queue: VecDeque::new(),
             queued_bytes: 0,
@@ -146,6 +153,7 @@ impl Outlet {
         let whole = line.strip_suffix(b"\n");
         let text = whole.unwrap_or(line);
         let now = Timestamp::now();
+        let unfinished = &mut self.partials[usize::from(is_stderr)];
         let mut ack = None;
 
         let packets = match &self.config.kind {
@@ -159,10 +167,13 @@ impl Outlet {
             OutletKind::Gelf(config) => gelf::packets(config, text, severity, &now)?,
             OutletKind::Fluentd(config) => {
                 ack = config.request_ack.then(isopod_base::id::full);
-                let partial =
-                    next_part(&mut self.partials[usize::from(is_stderr)], whole.is_some());
+                let partial = next_part(unfinished, whole.is_some());
                 let entry = Entry { text, source: stream, partial, chunk: ack.as_deref() };
                 vec![fluentd::message(config, &entry, &now)?]
+            }
+            OutletKind::Plugin { .. } => {
+                let partial = next_part(unfinished, whole.is_some());
+                vec![plugin::entry(text, stream, now_ns(), partial.as_ref())]
             }
         };
         Ok(packets.into_iter().map(|bytes| Packet { bytes, ack: ack.clone() }).collect())

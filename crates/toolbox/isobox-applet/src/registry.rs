@@ -83,6 +83,33 @@ pub const fn sorted<const COUNT: usize>(groups: &[&[Applet]]) -> [Applet; COUNT]
     sorted
 }
 
+/// Returns the table of the named applets. It does not compile unless the names exist and are sorted.
+#[must_use]
+pub const fn select<const COUNT: usize>(groups: &[&[Applet]], names: &[&str]) -> [Applet; COUNT] {
+    let mut selected = [groups[0][0]; COUNT];
+    let mut at = 0;
+    while at < COUNT {
+        assert!(at == 0 || is_before(names[at - 1], names[at]), "the names are not sorted");
+        selected[at] = named(groups, names[at]);
+        at += 1;
+    }
+    selected
+}
+
+const fn named(mut groups: &[&[Applet]], name: &str) -> Applet {
+    while let [group, later_groups @ ..] = groups {
+        let mut applets = *group;
+        while let [applet, later @ ..] = applets {
+            if !is_before(applet.name, name) && !is_before(name, applet.name) {
+                return *applet;
+            }
+            applets = later;
+        }
+        groups = later_groups;
+    }
+    panic!("no group has this applet")
+}
+
 const fn is_before(a: &str, b: &str) -> bool {
     let a = a.as_bytes();
     let b = b.as_bytes();

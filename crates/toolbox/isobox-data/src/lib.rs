@@ -1,4 +1,4 @@
-//! The toolbox's applets for bytes as they are: parts of files, checksums, codes, dumps, numbers;
+//! The toolbox's applets for bytes as they are: parts of files, codes, dumps, numbers;
 //! and those for text that have no inner loop of their own. This crate is built for size,
 //! `isobox-text` for speed.
 
@@ -6,7 +6,6 @@ use isobox_applet::Applet;
 
 mod ascii;
 mod calculator;
-mod checksums;
 mod cmp;
 mod expr;
 mod factor;
@@ -31,13 +30,6 @@ pub static APPLETS: &[Applet] = &[
     ascii::ASCII,
     calculator::BC,
     calculator::DC,
-    checksums::MD5SUM,
-    checksums::SHA1SUM,
-    checksums::SHA224SUM,
-    checksums::SHA256SUM,
-    checksums::SHA384SUM,
-    checksums::SHA3SUM,
-    checksums::SHA512SUM,
     cmp::CMP,
     expr::EXPR,
     factor::FACTOR,

@@ -43,7 +43,7 @@ fn pstree(cx: &mut Context<'_>) -> Result<Status> {
         by_parent.entry(process.parent).or_default().push(process.clone());
     }
     for children in by_parent.values_mut() {
-        children.sort_by(|one, other| one.name.cmp(&other.name));
+        isobox_applet::order::sort_by(children, |one, other| one.name.cmp(&other.name));
     }
     let tree = Tree { by_parent, arguments: arguments_shown, pids };
     let roots: Vec<&Process> = match operands.first() {

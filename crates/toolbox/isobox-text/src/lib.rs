@@ -7,6 +7,7 @@ mod tabs;
 
 mod base64;
 mod cat;
+mod checksums;
 mod cksum;
 mod comm;
 mod cut;
@@ -31,6 +32,13 @@ pub static APPLETS: &[Applet] = &[
     base64::BASE64,
     base64::BASENC,
     cat::CAT,
+    checksums::MD5SUM,
+    checksums::SHA1SUM,
+    checksums::SHA224SUM,
+    checksums::SHA256SUM,
+    checksums::SHA384SUM,
+    checksums::SHA3SUM,
+    checksums::SHA512SUM,
     cksum::CKSUM,
     cksum::CRC32,
     cksum::SUM,

@@ -11,7 +11,7 @@ pub(crate) fn run_if_called() {
     let called = words.next().unwrap_or_default();
     let skipped = match Path::new(&called).file_name().and_then(|name| name.to_str()) {
         Some("apk") => 0,
-        Some("isobox") if words.next().is_some_and(|word| word == "apk") => 1,
+        Some("isobox" | "isobox-minimal") if words.next().is_some_and(|word| word == "apk") => 1,
         _ => return,
     };
     isobox_applet::identity::drop_privileges();

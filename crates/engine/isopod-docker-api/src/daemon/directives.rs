@@ -421,7 +421,7 @@ pub(crate) fn name(directive: &'static Directive) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
 
     #[test]
     fn names_are_unique() {
@@ -432,33 +432,43 @@ mod tests {
         assert_eq!(flags.iter().collect::<BTreeSet<_>>().len(), flags.len());
     }
 
+    /// Returns what the manual says about a setting, beyond the flag's help.
+    fn remark(one: &Directive) -> Option<String> {
+        Some(match one.effect {
+            Effect::Honoured if one.flag.is_empty() => one.help.to_owned(),
+            Effect::Reloaded if one.flag.is_empty() => format!("{}; reloaded", one.help),
+            Effect::Honoured => return None,
+            Effect::Reloaded => "reloaded".to_owned(),
+            Effect::Idle(why) => format!("no effect: {why}"),
+            Effect::Only([], why) => format!("refused: {why}"),
+            Effect::Only(values, why) => {
+                let values = Vec::from_iter(values.iter().map(|value| format!("`{value:?}`")));
+                format!("{} only: {why}", values.join(", "))
+            }
+        })
+    }
+
     /// The manual's table is generated from this one. `UPDATE_EXPECT=1` rewrites it.
     #[test]
-    fn the_guide_names_them_all() {
-        let mut expected = String::new();
+    fn the_guide_has_what_the_help_lacks() {
+        let mut keys_by_remark: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for one in DIRECTIVES {
-            let flag =
-                if one.flag.is_empty() { String::new() } else { format!("`--{}`", one.flag) };
-            let (mark, text) = match one.effect {
-                Effect::Honoured => ("", one.help.to_owned()),
-                Effect::Reloaded => (" ↻", one.help.to_owned()),
-                Effect::Idle(why) => ("", format!("no effect: {why}")),
-                Effect::Only([], why) => ("", format!("refused: {why}")),
-                Effect::Only(values, why) => {
-                    let values: Vec<String> =
-                        values.iter().map(|value| format!("`{value:?}`")).collect();
-                    ("", format!("{} only: {why}", values.join(", ")))
-                }
-            };
-            let text = text.replace('|', "\\|");
-            expected.push_str(&format!("| `{}`{mark} | {flag} | {text} |\n", one.key));
+            let is_renamed = one.key != one.flag;
+            let renamed = is_renamed.then(|| "the key differs from its flag".to_owned());
+            if let Some(remark) = remark(one).or(renamed) {
+                let keys = keys_by_remark.entry(remark.replace('|', "\\|")).or_default();
+                keys.push(format!("`{}`", one.key));
+            }
         }
+        let row =
+            |(remark, keys): (&String, &Vec<_>)| format!("| {} | {remark} |\n", keys.join(", "));
+        let expected = String::from_iter(keys_by_remark.iter().rev().map(row));
 
         // The table ends the page.
         let path =
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/engine/settings.md");
         let page = std::fs::read_to_string(path).unwrap();
-        let rule = "| --- | --- | --- |\n";
+        let rule = "| --- | --- |\n";
         let (head, rows) = page.rsplit_once(rule).unwrap();
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             return std::fs::write(path, format!("{head}{rule}{expected}")).unwrap();

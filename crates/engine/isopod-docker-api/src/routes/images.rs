@@ -164,7 +164,7 @@ fn platform_parameter(call: &Call) -> ApiResult<Option<String>> {
 
 /// A stream of progress lines. A failure before the first one is an ordinary error; a later one
 /// is the last line, since the status went out before.
-async fn progress(mut steps: domain::ProgressStream) -> ApiResult<Reply> {
+pub(super) async fn progress(mut steps: domain::ProgressStream) -> ApiResult<Reply> {
     let first = steps.recv().await.transpose()?;
     Reply::stream("application/json", |output| report(first, steps, output))
 }

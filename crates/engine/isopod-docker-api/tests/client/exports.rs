@@ -17,14 +17,14 @@ COPY --from=first /random /
 ";
 
 /// An engine and a registry in a network of their own.
-struct Fixture {
-    daemon: Daemon,
-    registry: Child,
-    network: NetworkSandbox,
+pub(crate) struct Fixture {
+    pub(crate) daemon: Daemon,
+    pub(crate) registry: Child,
+    pub(crate) network: NetworkSandbox,
 }
 
 impl Fixture {
-    fn start() -> Option<Self> {
+    pub(crate) fn start() -> Option<Self> {
         if !isopod_testkit::is_root() {
             crate::daemon::skip("needs root");
             return None;
@@ -40,12 +40,12 @@ impl Fixture {
         Some(fixture)
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.daemon.scratch().join(name), text).expect("writable");
     }
 
     /// Runs a shell command in the scratch directory. `$ISOPOD` is the binary under test.
-    fn run(&self, line: &str) -> Outcome {
+    pub(crate) fn run(&self, line: &str) -> Outcome {
         self.run_on(&self.daemon, line)
     }
 

@@ -22,6 +22,7 @@ mod inspect;
 mod logs;
 mod networks;
 mod platforms;
+mod plugins;
 mod python;
 mod replicas;
 mod round_trips;

@@ -28,7 +28,7 @@ use isopod_client::{Payload, next_piece};
 const PIECE: usize = 256 * 1024;
 
 /// Packs a file or directory under a name, on a thread; also gives the count of bytes packed.
-pub(super) fn pack(source: PathBuf, name: String) -> Result<(Payload, Arc<AtomicU64>)> {
+pub(crate) fn pack(source: PathBuf, name: String) -> Result<(Payload, Arc<AtomicU64>)> {
     let (sender, receiver) = mpsc::channel(4);
     let size = Arc::new(AtomicU64::new(0));
     let counted = size.clone();

@@ -26,7 +26,7 @@ use crate::commands::Command;
 
 pub(crate) use list::CONTAINER_COLUMNS;
 pub use list::container_row;
-pub(crate) use local_tar::{Pieces, Unpack, receive};
+pub(crate) use local_tar::{Pieces, Unpack, pack, receive};
 pub use ports::published;
 pub(crate) use values::{check, environment, extra_host, ulimit};
 pub use volumes::bind_specs;

@@ -15,7 +15,7 @@ static FLAGS: &[Flag] = &[
     text("format", 'f', "Output format: 'json' or a Go template"),
     text("output", 'o', "Output format: json"),
     boolean("size", 's', "Show sizes of containers"),
-    text("type", ' ', "Object type: container, image, network or volume"),
+    text("type", ' ', "Object type: container, image, network, plugin or volume"),
 ];
 
 pub(super) static INSPECT: Command = Command {
@@ -38,11 +38,12 @@ pub(super) static INSPECT: Command = Command {
                 Some("image") => &ALL[1..2],
                 Some("network") => &ALL[2..3],
                 Some("volume") => &ALL[3..],
+                Some("plugin") => &[Kind::Plugin],
                 Some("") => {
-                    bail!("type is empty: must be one of container, image, network, volume")
+                    bail!("type is empty: must be one of container, image, network, plugin, volume")
                 }
                 Some(other) => bail!(
-                    "unknown type: {other:?}: must be one of container, image, network, volume"
+                    "unknown type: {other:?}: must be one of container, image, network, plugin, volume"
                 ),
             };
             inspect_all(session, flags, kinds).await
@@ -57,6 +58,7 @@ pub(crate) enum Kind {
     Container,
     Image,
     Network,
+    Plugin,
     Socket,
     Volume,
 }
@@ -70,6 +72,7 @@ impl Kind {
             }
             Self::Image => format!("/images/{}/json", image_path(name)),
             Self::Network => format!("/networks/{}", segment(name)),
+            Self::Plugin => format!("/plugins/{}/json", image_path(name)),
             Self::Socket => format!("/isopod/sockets/{}", segment(name)),
             Self::Volume => format!("/volumes/{}", segment(name)),
         }

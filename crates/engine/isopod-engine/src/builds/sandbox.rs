@@ -129,6 +129,7 @@ impl StepRunner {
             created: Some(Timestamp::now()),
             image_id: String::new(),
             pod: None,
+            plugin: None,
             memo: String::new(),
             overlay: crate::Overlay::default(),
             config: ContainerConfig {

@@ -119,6 +119,10 @@ impl Container {
         look(&self.lock())
     }
 
+    pub(crate) fn is_plugin(&self) -> bool {
+        self.lock().plugin.is_some()
+    }
+
     pub(crate) fn status(&self) -> Status {
         self.lock().state.status
     }

@@ -33,10 +33,19 @@ pub(crate) struct ContainerStore {
 #[derive(Debug, Default)]
 struct Index {
     by_id: BTreeMap<String, Arc<Container>>,
+    /// The containers of managed plugins, by ID. No name or ID that a client sends finds them.
+    plugins: BTreeMap<String, Arc<Container>>,
     /// Names of containers, and of those that are being created (without an entry by id).
     by_name: HashMap<String, String>,
     /// The volumes of the containers that are being created, by container ID.
     claimed_volumes: HashMap<String, Vec<String>>,
+}
+
+impl Index {
+    fn insert(&mut self, container: Arc<Container>) {
+        let map = if container.is_plugin() { &mut self.plugins } else { &mut self.by_id };
+        map.insert(container.id.clone(), container);
+    }
 }
 
 /// The volumes that a container uses before it has a record. Dropping this releases them.
@@ -67,14 +76,15 @@ impl ContainerStore {
         volumes: &BTreeMap<String, Volume>,
     ) -> Result<Arc<Self>> {
         let mut index = Index::default();
-        for (key, bytes) in journal.scan(record::PREFIX) {
+        let prefixes = [record::PREFIX, record::PLUGIN_PREFIX];
+        for (key, bytes) in prefixes.into_iter().flat_map(|prefix| journal.scan(prefix)) {
             let mut record: Record = serde_json::from_slice(&bytes).map_err(|source| {
                 Error::internal(format_args!("the journal's record {key} is damaged"))
                     .because(source)
             })?;
             record.relocate_volumes(volumes);
             index.by_name.insert(record.name.clone(), record.id.clone());
-            index.by_id.insert(record.id.clone(), Container::new(record));
+            index.insert(Container::new(record));
         }
 
         // No run has as many changes as nanoseconds, so two runs share no revision.
@@ -126,12 +136,18 @@ impl ContainerStore {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Container>> {
-        self.read().by_id.values().cloned().collect()
+        let index = self.read();
+        index.plugins.values().chain(index.by_id.values()).cloned().collect()
+    }
+
+    /// Returns the containers of managed plugins.
+    pub(crate) fn plugins(&self) -> Vec<Arc<Container>> {
+        self.read().plugins.values().cloned().collect()
     }
 
     /// Returns the containers that Docker's clients see: those outside pods, and swarm tasks.
     pub(crate) fn listed(&self) -> Vec<Arc<Container>> {
-        let mut all = self.all();
+        let mut all = Vec::from_iter(self.read().by_id.values().cloned());
         all.retain(|one| one.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task)));
         all
     }
@@ -169,7 +185,7 @@ impl ContainerStore {
     }
 
     pub(crate) fn insert(&self, container: Arc<Container>) {
-        self.write().by_id.insert(container.id.clone(), container);
+        self.write().insert(container);
     }
 
     /// Forgets a container and its name.
@@ -177,13 +193,14 @@ impl ContainerStore {
         let name = container.name();
         let mut index = self.write();
         index.by_id.remove(&container.id);
+        index.plugins.remove(&container.id);
         if index.by_name.get(&name).is_some_and(|id| *id == container.id) {
             index.by_name.remove(&name);
         }
     }
 
     /// Reports a container's event, with its labels, image and name. Those of a pod's container
-    /// reach Docker's clients only if it is a swarm task.
+    /// reach Docker's clients only if it is a swarm task, and those of a plugin's never do.
     pub(crate) fn emit(
         &self,
         container: &Container,
@@ -196,6 +213,9 @@ impl ContainerStore {
         tracing::debug!(container = %container.id, action = %verb, "event");
 
         let record = container.lock();
+        if record.plugin.is_some() {
+            return;
+        }
         if let Some(member) = &record.pod {
             self.events.emit_pod_event(&container.id, member, &action);
             if !member.is_task {

@@ -15,6 +15,8 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "container/";
+/// An older engine must not take a plugin's container for the user's, so it has another prefix.
+pub(super) const PLUGIN_PREFIX: &str = "plugin/";
 
 /// The annotations in which compose records a container's definition, and that of its predecessor.
 const RELEASE_ANNOTATION: &str = "io.isopod.compose.release";
@@ -40,6 +42,9 @@ pub(crate) struct Record {
     /// Present if the container belongs to a pod.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pod: Option<Arc<crate::PodMember>>,
+    /// Present if the container runs a managed plugin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) plugin: Option<Arc<crate::ManagedPlugin>>,
     /// Its networks in a swarm.
     #[serde(skip_serializing_if = "crate::Overlay::is_empty")]
     pub(crate) overlay: crate::Overlay,
@@ -50,7 +55,8 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn key(&self) -> String {
-        format!("{PREFIX}{}", self.id)
+        let prefix = if self.plugin.is_some() { PLUGIN_PREFIX } else { PREFIX };
+        format!("{prefix}{}", self.id)
     }
 
     /// Returns whether it runs a swarm task.

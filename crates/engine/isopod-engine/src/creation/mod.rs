@@ -15,6 +15,7 @@ use crate::host::Host;
 use crate::images::ImageService;
 use crate::live::LiveSettings;
 use crate::networks::NetworkService;
+use crate::plugins::Plugins;
 use crate::spec::SpecService;
 use crate::trace::traced;
 use crate::volumes::VolumeService;
@@ -50,6 +51,7 @@ pub struct ContainerCreator {
     settings: Arc<LiveSettings>,
     containers: Arc<ContainerStore>,
     images: Arc<ImageService>,
+    plugins: Arc<Plugins>,
     volumes: Arc<VolumeService>,
     networks: Arc<NetworkService>,
     specs: Arc<SpecService>,
@@ -64,6 +66,7 @@ impl ContainerCreator {
         settings: &Arc<LiveSettings>,
         containers: &Arc<ContainerStore>,
         images: &Arc<ImageService>,
+        plugins: &Arc<Plugins>,
         volumes: &Arc<VolumeService>,
         networks: &Arc<NetworkService>,
         specs: &Arc<SpecService>,
@@ -75,6 +78,7 @@ impl ContainerCreator {
             settings: Arc::clone(settings),
             containers: Arc::clone(containers),
             images: Arc::clone(images),
+            plugins: Arc::clone(plugins),
             volumes: Arc::clone(volumes),
             networks: Arc::clone(networks),
             specs: Arc::clone(specs),
@@ -123,6 +127,7 @@ impl ContainerCreator {
             networks,
             state: ContainerState::default(),
             pod,
+            plugin: None,
             overlay: task.map_or(overlay, |task| task.overlay),
             memo,
         };

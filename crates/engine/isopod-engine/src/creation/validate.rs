@@ -96,7 +96,9 @@ impl ContainerCreator {
                 host.log.options.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
-        crate::logs::Settings::read(&host.log)?;
+        if crate::logs::Settings::read(&host.log)?.driver == crate::logs::Driver::Plugin {
+            self.plugins.log_driver(&host.log.driver)?;
+        }
 
         if root_size(&host.storage_opt)?.is_some() && self.config.rootless {
             return Err(Error::invalid("--storage-opt size is not supported in rootless mode"));

@@ -24,6 +24,7 @@ use crate::inspect::InspectService;
 use crate::live::LiveSettings;
 use crate::logs::LogService;
 use crate::networks::NetworkService;
+use crate::plugins::{PluginService, Plugins};
 use crate::removal::ContainerRemover;
 use crate::reserve::Reserve;
 use crate::runtime::RuntimeService;
@@ -63,6 +64,7 @@ pub struct Engine {
     pub tasks: Arc<TaskService>,
     pub creator: Arc<ContainerCreator>,
     pub containers: Arc<ContainerService>,
+    pub plugins: Arc<PluginService>,
     pub files: Arc<FileService>,
     pub inspector: Arc<InspectService>,
     pub builds: Arc<BuildService>,
@@ -91,6 +93,7 @@ impl Engine {
         let as_dockerd = options.as_dockerd;
         let engine = blocking(move || Self::assemble(config, options)).await?;
         engine.tasks.recover().await?;
+        engine.plugins.recover().await;
 
         if as_dockerd {
             let networks = Arc::clone(&engine.networks);
@@ -129,7 +132,7 @@ impl Engine {
         data_root::declare_formats(&journal)?;
         let volume_records = crate::volumes::load(&journal, &config)?;
         let store = ContainerStore::load(&journal, &events, &volume_records)?;
-        let is_known = |id: &str| store.find(id).is_ok();
+        let is_known = |id: &str| store.all().iter().any(|container| container.id == id);
         data_root::claim_exec_root(&config.exec_root, &config.data_root, is_known)?;
 
         // Open everything else that can fail.
@@ -149,8 +152,10 @@ impl Engine {
         let networks = Arc::new(networks);
         let runtime = RuntimeService::new(&store, &config);
         let images = ImageService::new(&config, &journal, &events, &settings, &store, image_store);
-        let volumes =
-            VolumeService::new(&config, &journal, &events, &store, &runtime, volume_records);
+        let drivers = Plugins::new(&config, &store);
+        let volumes = VolumeService::new(
+            &config, &journal, &events, &store, &runtime, &drivers, volume_records,
+        );
 
         // The parts of a container's run.
         let cdi_directories =
@@ -167,16 +172,20 @@ impl Engine {
         let supervisors =
             Supervisors::new(&config, &launcher, &store, &runtime, &images, &networks, &specs);
         let tasks = TaskService::new(
-            &config, &reserve, &settings, &store, &runtime, &volumes, &networks, &execs, &health,
-            &remover, &supervisors,
+            &config, &reserve, &settings, &store, &runtime, &drivers, &volumes, &networks, &execs,
+            &health, &remover, &supervisors,
         );
 
         // The services that only clients call.
         let creator = ContainerCreator::new(
-            &config, &host, &journal, &settings, &store, &images, &volumes, &networks, &specs,
+            &config, &host, &journal, &settings, &store, &images, &drivers, &volumes, &networks,
+            &specs,
         );
         let containers = ContainerService::new(
             &host, &events, &store, &runtime, &images, &networks, &specs, &remover, &tasks,
+        );
+        let plugins = PluginService::new(
+            &config, &events, &store, &images, &drivers, &volumes, &logs, &remover, &tasks,
         );
         let files = FileService::new(&host, &store, &runtime, &images, &volumes, &networks, &specs);
         let inspector = InspectService::new(&config, &store, &runtime, &images, &execs);
@@ -186,13 +195,14 @@ impl Engine {
         );
         let budgets = BudgetService::new(&config, &settings, &store, &images, &builds);
         let system = SystemService::new(
-            &config, &host, &events, &settings, &store, &images, &volumes, &inspector, &id,
+            &config, &host, &events, &settings, &store, &images, &drivers, &volumes, &inspector,
+            &id,
         );
 
         Ok(Arc::new(Self {
             config, journal, launcher, reserve, events, settings, container_store: store,
             images, volumes, networks, specs, execs, health, logs, tasks, creator, containers,
-            files, inspector, builds, budgets, system, sockets,
+            plugins, files, inspector, builds, budgets, system, sockets,
         }))
     }
 }

@@ -162,7 +162,12 @@ impl FileService {
     pub(crate) fn root(&self, record: &Record) -> Result<OwnedFd> {
         if record.state.status.is_alive() {
             // What mounts cover stays covered in one that has made a user namespace for itself.
-            return crate::spec::mount_of(record.state.pid, "/").or_else(|_| running_root(record));
+            return crate::spec::mount_of(
+                record.state.pid,
+                "/",
+                rustix::mount::OpenTreeFlags::empty(),
+            )
+            .or_else(|_| running_root(record));
         }
         let root = self
             .images

@@ -15,7 +15,7 @@ mod list;
 mod merge;
 mod names;
 mod origin;
-mod progress;
+pub(crate) mod progress;
 mod prune;
 mod pull;
 mod push;

@@ -6,28 +6,28 @@ use crate::trace::traced;
 use tokio::sync::mpsc;
 use tracing::Span;
 
-pub(super) use isopod_transfer::{Counter, Reporter};
+pub(crate) use isopod_transfer::{Counter, Reporter};
 
 /// Steps that wait for a slow client before the operation waits with them.
 const QUEUED: usize = 256;
 
 /// The sending side of a progress stream.
-pub(super) struct Operation(mpsc::Sender<Result<Progress>>);
+pub(crate) struct Operation(mpsc::Sender<Result<Progress>>);
 
 /// Returns an operation that is yet to run, and its stream.
-pub(super) fn channel() -> (Operation, ProgressStream) {
+pub(crate) fn channel() -> (Operation, ProgressStream) {
     let (sender, stream) = mpsc::channel(QUEUED);
     (Operation(sender), stream)
 }
 
 impl Operation {
     /// Returns a reporter for the operation's steps.
-    pub(super) fn reporter(&self) -> Reporter {
+    pub(crate) fn reporter(&self) -> Reporter {
         Reporter::to_channel(self.0.clone())
     }
 
     /// Runs the operation and sends its failure last. It is abandoned when the stream is dropped.
-    pub(super) fn run(
+    pub(crate) fn run(
         self,
         span: Span,
         action: &'static str,

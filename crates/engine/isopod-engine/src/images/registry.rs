@@ -25,7 +25,7 @@ impl RegistryAuth {
 
 impl ImageService {
     /// A repository in its registry.
-    pub(super) fn remote(&self, reference: &Reference, auth: Option<&RegistryAuth>) -> Repository {
+    pub(crate) fn remote(&self, reference: &Reference, auth: Option<&RegistryAuth>) -> Repository {
         let credentials = auth.and_then(RegistryAuth::credentials);
         self.settings.transfer().client().repository(reference, credentials)
     }

@@ -79,6 +79,7 @@ impl InspectService {
             inherited_volumes: _,
             memo: _,
             pod,
+            plugin: _,
             overlay,
         } = record.clone();
 

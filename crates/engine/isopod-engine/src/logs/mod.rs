@@ -56,6 +56,22 @@ impl LogService {
         self.read_log(&container, options, Portion::All)
     }
 
+    /// Returns the end of a container's output, for an error message.
+    pub(crate) async fn last_lines(
+        &self,
+        container: &Arc<Container>,
+        count: usize,
+    ) -> Result<String> {
+        let options =
+            ReadLogs { stdout: true, stderr: true, tail: Some(count), ..ReadLogs::default() };
+        let mut log = self.read_log(container, options, Portion::All)?;
+        let mut text = String::new();
+        while let Some(line) = log.lines.recv().await {
+            text.push_str(&String::from_utf8_lossy(&line?.data));
+        }
+        Ok(text)
+    }
+
     fn read_log(
         &self,
         container: &Arc<Container>,

@@ -62,6 +62,8 @@ pub(crate) enum Driver {
     Gelf,
     Fluentd,
     None,
+    /// Any other name, which a managed plugin must have.
+    Plugin,
 }
 
 impl Driver {
@@ -78,6 +80,7 @@ impl Driver {
             Self::Gelf => "gelf",
             Self::Fluentd => "fluentd",
             Self::None => "none",
+            Self::Plugin => "plugin",
         }
     }
 
@@ -90,6 +93,8 @@ impl Driver {
             Self::Gelf => any(&[&GELF_OPTIONS, &ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
             Self::Fluentd => any(&[&FLUENTD_OPTIONS, &ATTRIBUTE_OPTIONS, &CACHE_OPTIONS]),
             Self::None => false,
+            // The plugin checks its own options when the container starts.
+            Self::Plugin => true,
         }
     }
 
@@ -122,6 +127,7 @@ impl FromStr for Driver {
         ]
         .into_iter()
         .find(|driver| driver.name() == name)
+        .or((!name.is_empty()).then_some(Self::Plugin))
         .ok_or_else(|| {
             Error::invalid(format_args!("logger: no log driver named '{name}' is registered"))
         })
@@ -194,7 +200,7 @@ impl Settings {
             max_size_bytes,
             max_files,
             compress: compress.unwrap_or(local || options.get("max-size").is_none()),
-            max_age_s: options.age()?,
+            max_age_s: if is_cache { 0 } else { options.age()? },
             buffer_bytes: options.buffer()?,
             tag: match options.get("tag") {
                 None | Some("") if is_cache => "{{.ID}}".to_owned(),
@@ -202,8 +208,10 @@ impl Settings {
             },
         };
 
-        options.check_patterns()?;
-        tag::check(&settings.tag)?;
+        if driver != Driver::Plugin {
+            options.check_patterns()?;
+            tag::check(&settings.tag)?;
+        }
         collectors::check(driver, &options)?;
         Ok(settings)
     }
@@ -305,15 +313,18 @@ pub(crate) fn log_path(config: &Config, record: &Record) -> PathBuf {
     }
 }
 
-/// Returns the log settings for a container's supervisor.
+/// Returns the log settings for a container's supervisor. `fifo` is the one that its plugin reads.
 pub(crate) fn log_plan(
     config: &Config,
     record: &Record,
+    fifo: Option<PathBuf>,
 ) -> Result<Option<isopod_supervisor::LogConfig>> {
+    let settings = Settings::read(&record.host.log)?;
+    let outlet = collectors::outlet(record, &settings, fifo)?;
+
     if let Some(member) = &record.pod {
         let path = member.log_path.clone();
         let format = LogFormat::Cri;
-        let outlet = collectors::outlet(record, &Settings::read(&record.host.log)?)?;
         return Ok(Some(isopod_supervisor::LogConfig {
             path,
             format,
@@ -322,8 +333,6 @@ pub(crate) fn log_plan(
         }));
     }
 
-    let settings = Settings::read(&record.host.log)?;
-    let outlet = collectors::outlet(record, &settings)?;
     let path = log_path(config, record);
     if path.as_os_str().is_empty() && outlet.is_none() {
         return Ok(None);

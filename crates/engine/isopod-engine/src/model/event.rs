@@ -15,6 +15,8 @@ pub enum EventType {
     Volume,
     /// A network.
     Network,
+    /// A managed plugin.
+    Plugin,
     /// The engine.
     Daemon,
     /// The build cache.
@@ -30,6 +32,7 @@ impl EventType {
             Self::Image => "image",
             Self::Volume => "volume",
             Self::Network => "network",
+            Self::Plugin => "plugin",
             Self::Daemon => "daemon",
             Self::Builder => "builder",
         }
@@ -58,6 +61,6 @@ pub struct SubscribeEvents {
     pub since: Option<Timestamp>,
     /// The stream ends then; one in the past tells only what is remembered.
     pub until: Option<Timestamp>,
-    /// `type event container image volume label network daemon scope`.
+    /// `type event container image volume label network plugin daemon scope`.
     pub filters: Filters,
 }

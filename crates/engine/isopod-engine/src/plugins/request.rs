@@ -122,8 +122,8 @@ struct Refusal {
     err: Option<String>,
 }
 
-/// Reads a response as Go does, where `null` leaves a document or a field at its default.
-fn parse_answer<T: DeserializeOwned + Default>(bytes: &[u8]) -> serde_json::Result<T> {
+/// Reads JSON as Go does, where `null` leaves a document or a field at its default.
+pub(super) fn parse_like_go<T: DeserializeOwned + Default>(bytes: &[u8]) -> serde_json::Result<T> {
     fn remove_nulls(value: &mut Value) {
         match value {
             Value::Object(fields) => {
@@ -165,7 +165,11 @@ impl Plugin {
             |source: Box<dyn std::error::Error + Send + Sync>| self.unavailable().because(source);
         let body = serde_json::to_vec(arguments).expect("plain data");
         let body = if body == b"null" { Vec::new() } else { body };
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.exchange(method, body))
+        let timeout = match self.sandbox.as_ref().map(|sandbox| sandbox.plugin.timeout_s) {
+            None | Some(0) => RESPONSE_TIMEOUT,
+            Some(seconds) => Duration::from_secs(seconds.into()),
+        };
+        let answer = tokio::time::timeout(timeout, self.exchange(method, body))
             .await
             .map_err(|_| failed("no response".into()))?;
         let (status, bytes) = answer.map_err(|error| failed(Box::new(error)))?;
@@ -183,7 +187,7 @@ impl Plugin {
             };
             return Err(Error::new(kind, format_args!("{}: {method}: {status} {text}", self.name)));
         }
-        parse_answer(&bytes).map_err(|error| {
+        parse_like_go(&bytes).map_err(|error| {
             Error::internal(format_args!("{}: {method}: invalid response", self.name))
                 .because(error)
         })
@@ -214,9 +218,9 @@ mod tests {
     #[test]
     fn null_is_a_default_value() {
         for (answer, name) in [("null\n", ""), (r#"{"Name":"a","Mountpoint":null}"#, "a")] {
-            let volume: PluginVolume = parse_answer(answer.as_bytes()).expect(answer);
+            let volume: PluginVolume = parse_like_go(answer.as_bytes()).expect(answer);
             assert_eq!(volume.name, name);
         }
-        assert!(parse_answer::<PluginVolume>(b"<html>").is_err());
+        assert!(parse_like_go::<PluginVolume>(b"<html>").is_err());
     }
 }

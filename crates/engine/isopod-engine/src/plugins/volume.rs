@@ -1,6 +1,7 @@
 //! The part of the protocol that is about volumes.
 
 use super::Plugin;
+use crate::background::blocking;
 use crate::error::{ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -67,7 +68,14 @@ impl Plugin {
 
     /// Mounts one on the host for a user of it; returns where.
     pub(crate) async fn mount(&self, name: &str, user: &str) -> Result<PathBuf> {
-        Ok(self.ask("Mount", name, Some(user)).await?.mountpoint)
+        let reported = self.ask("Mount", name, Some(user)).await?.mountpoint;
+        let Some(sandbox) = self.sandbox.clone() else { return Ok(reported) };
+
+        let source = blocking(move || sandbox.mount_source(&reported)).await;
+        if source.is_err() {
+            self.unmount(name, user).await?;
+        }
+        source
     }
 
     /// Tells that a user needs it no longer.
@@ -87,13 +95,21 @@ impl Plugin {
     /// Like [`Self::get`], but returns `None` only for a successful answer without a volume.
     pub(crate) async fn describe(&self, name: &str) -> Result<Option<PluginVolume>> {
         let answer = self.ask("Get", name, None).await?;
-        Ok(answer.volume.filter(|volume| !volume.name.is_empty()))
+        Ok(answer.volume.filter(|volume| !volume.name.is_empty()).map(|it| self.on_host(it)))
     }
 
     /// All that it has.
     pub(crate) async fn list(&self) -> Result<Vec<PluginVolume>> {
         let answer: Answer = self.call("VolumeDriver.List", &serde_json::Map::new()).await?;
-        Ok(answer.volumes.unwrap_or_default())
+        Ok(answer.volumes.into_iter().flatten().map(|volume| self.on_host(volume)).collect())
+    }
+
+    /// Translates the mount point that a managed plugin reports.
+    fn on_host(&self, mut volume: PluginVolume) -> PluginVolume {
+        if let Some(sandbox) = &self.sandbox {
+            volume.mountpoint = sandbox.host_path(&volume.mountpoint);
+        }
+        volume
     }
 
     /// `local`, or `global` if its volumes are the same on other machines.

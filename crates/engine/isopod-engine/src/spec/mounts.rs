@@ -6,8 +6,10 @@ use super::{Security, SpecService, prepared};
 use crate::container_store::Record;
 use crate::error::{Error, Result};
 use crate::mount_request::follows_host_by_default;
+use crate::plugins::Sandbox;
 use crate::{IpcMode, MountKind, MountPoint};
 use isopod_oci::runtime::{Mount, NamespaceKind};
+use rustix::mount::OpenTreeFlags;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -27,6 +29,9 @@ pub(crate) fn build(
     let mut prepared = Prepared::new();
     let mut own = user_mounts(specs, record, &mut prepared)?;
     own.extend(tmpfs_mounts(record));
+    if let Some(plugin) = &record.plugin {
+        own.extend(Sandbox::new(&specs.config, plugin).mounts()?);
+    }
 
     // Among the user's, which may cover the directory above them.
     let mut files = engine_files(specs, record);
@@ -43,7 +48,8 @@ pub(crate) fn build(
     if let Some(pid) = namespaces.ipc_of
         && !taken(SHARED_MEMORY)
     {
-        prepared.push((SHARED_MEMORY.to_owned(), prepared::mount_of(pid, SHARED_MEMORY)?));
+        let mount = prepared::mount_of(pid, SHARED_MEMORY, OpenTreeFlags::empty())?;
+        prepared.push((SHARED_MEMORY.to_owned(), mount));
     }
 
     let mut mounts: Vec<_> = kernel_mounts(specs, record, namespaces, security)
@@ -103,7 +109,7 @@ pub(crate) fn root_propagation(record: &Record) -> Option<String> {
     let has = |kinds: [&str; 2]| {
         record.mounts.iter().any(|mount| kinds.contains(&mount.propagation.as_str()))
     };
-    if has(["shared", "rshared"]) {
+    if record.plugin.is_some() || has(["shared", "rshared"]) {
         Some("shared".into())
     } else if has(["slave", "rslave"]) {
         Some("rslave".into())

@@ -19,8 +19,8 @@ use crate::error::{Error, Result};
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
-/// Clones the mount that a process has at `path`, without the mounts below it.
-pub(crate) fn mount_of(pid: i32, path: &str) -> Result<OwnedFd> {
+/// Clones the mount that a process has at `path`, with additional flags for `open_tree(2)`.
+pub(crate) fn mount_of(pid: i32, path: &str, flags: OpenTreeFlags) -> Result<OwnedFd> {
     let namespace = std::fs::File::open(format!("/proc/{pid}/ns/mnt"));
     let failed = || format!("share {path} of process {pid}");
     let namespace = namespace.map_err(Error::io(failed()))?;
@@ -29,7 +29,7 @@ pub(crate) fn mount_of(pid: i32, path: &str) -> Result<OwnedFd> {
             namespace.as_fd(),
             Some(LinkNameSpaceType::Mount),
         )?;
-        Ok(rustix::mount::open_tree(CWD, path, CLONE)?)
+        Ok(rustix::mount::open_tree(CWD, path, CLONE | flags)?)
     })
     .map_err(Error::io(failed()))
 }

@@ -19,12 +19,18 @@ use crate::error::Result;
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
 impl TaskService {
-    /// Stops all containers at the same time, each with its own stop signal and timeout. This
-    /// engine restarts no container afterwards.
+    /// Stops all containers at the same time, each with its own stop signal and timeout, and then
+    /// the plugins that they have used. This engine restarts no container afterwards.
     pub async fn stop_containers_for_shutdown(self: &Arc<Self>) {
         self.suspend_restarts();
+        let (plugins, others) = self.containers.all().into_iter().partition(|it| it.is_plugin());
+        self.stop_all_for_shutdown(others).await;
+        self.stop_all_for_shutdown(plugins).await;
+    }
+
+    async fn stop_all_for_shutdown(self: &Arc<Self>, containers: Vec<Arc<Container>>) {
         let mut stops = JoinSet::new();
-        for container in self.containers.all() {
+        for container in containers {
             let service = Arc::clone(self);
             stops.spawn(async move {
                 let stop = service.stop_for_shutdown(&container).instrument(container.span());

@@ -15,6 +15,7 @@ mod stop;
 mod supervisors;
 mod wait;
 
+pub(crate) use start::StartedBy;
 pub(crate) use supervisors::Supervisors;
 pub use wait::ContainerWait;
 
@@ -24,6 +25,7 @@ use crate::exec::ExecService;
 use crate::health::HealthService;
 use crate::live::LiveSettings;
 use crate::networks::NetworkService;
+use crate::plugins::Plugins;
 use crate::removal::ContainerRemover;
 use crate::reserve::Reserve;
 use crate::runtime::RuntimeService;
@@ -39,6 +41,7 @@ pub struct TaskService {
     settings: Arc<LiveSettings>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,
+    plugins: Arc<Plugins>,
     volumes: Arc<VolumeService>,
     networks: Arc<NetworkService>,
     execs: Arc<ExecService>,
@@ -61,6 +64,7 @@ impl TaskService {
         settings: &Arc<LiveSettings>,
         containers: &Arc<ContainerStore>,
         runtime: &Arc<RuntimeService>,
+        plugins: &Arc<Plugins>,
         volumes: &Arc<VolumeService>,
         networks: &Arc<NetworkService>,
         execs: &Arc<ExecService>,
@@ -74,6 +78,7 @@ impl TaskService {
             settings: Arc::clone(settings),
             containers: Arc::clone(containers),
             runtime: Arc::clone(runtime),
+            plugins: Arc::clone(plugins),
             volumes: Arc::clone(volumes),
             networks: Arc::clone(networks),
             execs: Arc::clone(execs),

@@ -39,6 +39,7 @@ impl TaskService {
                 let exited = tokio::select! {
                     exited = self.follow(&link, &mut control) => exited,
                     never = self.report_oom_kills(&container) => match never {},
+                    never = self.plugins.keep_logging(&container) => match never {},
                 };
                 if let Some(exited) = exited {
                     break exited;
@@ -153,6 +154,7 @@ impl TaskService {
         self.networks.disconnected(container, &left);
         self.volumes.mount_events(&record, false);
         self.volumes.unmount_volumes(&record.mounts, &record.id).await;
+        self.plugins.stop_logging(&record).await;
         if self.settings.live_config().budgets.logs.is_some() {
             self.settings.request_budget_check();
         }

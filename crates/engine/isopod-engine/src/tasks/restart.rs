@@ -17,8 +17,8 @@ const GOOD_RUN: Duration = Duration::from_secs(10);
 /// Longest wait for dependencies: more than their own longest back-off.
 const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
 const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
-/// The pause between the attempts to restart a container on a full disk.
-pub(super) const FULL_DISK_WAIT: Duration = Duration::from_secs(5);
+/// The pause between the attempts to restart a container on a full disk, or without its plugin.
+pub(super) const RETRY_WAIT: Duration = Duration::from_secs(5);
 
 impl Restarts {
     fn next_wait(&mut self, lived: Duration) -> Duration {

@@ -4,7 +4,7 @@
 //! between leaves a supervisor that has not started anything (it is ended) or one whose container
 //! runs (it is taken up as running).
 
-use super::restart::FULL_DISK_WAIT;
+use super::restart::RETRY_WAIT;
 use super::supervisors::Started;
 use super::{TaskService, hold};
 use crate::Status;
@@ -20,7 +20,7 @@ use tracing::Instrument;
 
 /// The origin of a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StartedBy {
+pub(crate) enum StartedBy {
     User,
     RestartPolicy,
 }
@@ -34,7 +34,7 @@ impl TaskService {
     }
 
     /// Starts a container, by its user or by its policy.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         self: &Arc<Self>,
         container: &Arc<Container>,
         started_by: StartedBy,
@@ -67,17 +67,25 @@ impl TaskService {
             Ok(started) => self.note_start(container, started, by_user).await,
             Err(error) => {
                 self.networks.release_network(container).await;
-                if !by_user && self.is_for_lack_of_space(&error).await {
-                    // Unlike Docker, keep trying, so that the container returns once there is space.
+                if !by_user && self.may_pass(container, &error).await {
+                    // Unlike Docker, keep trying, so that the container returns once the cause is gone.
                     // The error is not committed, since removals need the journal's remaining room.
                     container.change(|record| record.state.error = error.full_message());
-                    self.schedule_restart(container, FULL_DISK_WAIT);
+                    self.schedule_restart(container, RETRY_WAIT);
                 } else {
                     self.note_failed_start(container, &error).await;
                 }
                 Err(error)
             }
         }
+    }
+
+    /// Returns whether the cause of a failed restart may pass. An enabled plugin is never given up,
+    /// and neither is a container that waits for one.
+    async fn may_pass(&self, container: &Container, error: &Error) -> bool {
+        let record = container.record();
+        let waits = error.kind() == ErrorKind::Unavailable && self.plugins.are_needed_by(&record);
+        record.plugin.is_some() || waits || self.is_for_lack_of_space(error).await
     }
 
     /// Returns whether a full disk may have failed a start. A supervisor reports only a text, so
@@ -187,20 +195,22 @@ impl TaskService {
 
         let outcome = self.launch_mounted(container).await;
         if outcome.is_err() {
+            self.plugins.stop_logging(&container.record()).await;
             self.volumes.unmount_volumes(&points, &container.id).await;
         }
         outcome
     }
 
-    /// Sets up the container's network and supervisor, and starts its process.
+    /// Sets up the container's log, network and supervisor, and starts its process.
     async fn launch_mounted(self: &Arc<Self>, container: &Arc<Container>) -> Result<Started> {
+        let log_fifo = self.plugins.start_logging(&container.record()).await?;
         self.networks.prepare_network(container).await?;
 
         let service = Arc::clone(self);
         let prepared = container.record();
         // The interfaces are made while the supervisor starts, which waits for us to go on.
         let (launched, interfaces) = tokio::join!(
-            blocking(move || service.supervisors.launch_supervisor(&prepared)),
+            blocking(move || service.supervisors.launch_supervisor(&prepared, log_fifo)),
             self.networks.create_interfaces(container)
         );
 

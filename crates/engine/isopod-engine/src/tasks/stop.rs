@@ -128,7 +128,7 @@ impl TaskService {
     }
 
     /// Stops a container; `false` when there was nothing to stop.
-    async fn stop(
+    pub(crate) async fn stop(
         self: &Arc<Self>,
         container: &Arc<Container>,
         signal: Option<i32>,

@@ -8,6 +8,7 @@ use crate::images::ImageService;
 use crate::logs::log_plan;
 use crate::mount_request::make_bind_sources;
 use crate::networks::NetworkService;
+use crate::plugins::Sandbox;
 use crate::readiness::register;
 use crate::runtime::RuntimeService;
 use crate::spec::SpecService;
@@ -18,8 +19,8 @@ use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_supervisor::protocol::{Exited, Reply, Request, Running, State};
 use isopod_supervisor::{Mode, file};
-use std::os::fd::AsFd;
-use std::path::Path;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
@@ -73,7 +74,11 @@ impl Supervisors {
     }
 
     /// Prepares the container's bundle and launches its supervisor. Blocks.
-    pub(super) fn launch_supervisor(&self, record: &Record) -> Result<Launched> {
+    pub(super) fn launch_supervisor(
+        &self,
+        record: &Record,
+        log_fifo: Option<PathBuf>,
+    ) -> Result<Launched> {
         let directory = self.config.exec_dir(&record.id);
         ignore_missing(std::fs::remove_dir_all(&directory))
             .map_err(Error::io(format_args!("clear {}", directory.display())))?;
@@ -87,22 +92,7 @@ impl Supervisors {
         make_bind_sources(&record.host)?;
 
         let users = spec::PodUserNamespace::of(record)?;
-        // One that removes itself does so after a power cut, too. A pod's never starts twice.
-        let options = isopod_images::MountOptions {
-            volatile: record.host.auto_remove || record.pod.is_some(),
-            idmap: users.as_ref().map(AsFd::as_fd),
-            ..isopod_images::MountOptions::default()
-        };
-        let root = self
-            .images
-            .store()
-            .snapshots()
-            .mounts(&record.id)
-            .and_then(|mounts| mounts.open(&options))
-            .map_err(|source| {
-                Error::internal(format_args!("mount the root file system of {}", record.id))
-                    .because(source)
-            })?;
+        let root = self.mount_root(record, users.as_ref().map(AsFd::as_fd))?;
         tracing::debug!("mounted the root file system");
         if record.pod.is_none() || record.is_task() {
             spec::add_docker_files(&root);
@@ -121,7 +111,7 @@ impl Supervisors {
             users.apply(&mut spec, &destinations)?;
         }
 
-        let mut config = self.supervisor_config(record)?;
+        let mut config = self.supervisor_config(record, log_fifo)?;
         config.mounts = destinations;
         write(&directory.join(file::SPEC), &serde_json::to_vec(&spec).expect("plain data"))?;
         write(&directory.join(file::CONFIG), &serde_json::to_vec(&config).expect("plain data"))?;
@@ -129,7 +119,34 @@ impl Supervisors {
         self.launcher.launch_with_mounts(&directory, Mode::StartOnMount, Some(root), &mounts)
     }
 
-    fn supervisor_config(&self, record: &Record) -> Result<isopod_supervisor::Config> {
+    /// Returns the container's root file system as a detached mount. Blocks.
+    fn mount_root(&self, record: &Record, idmap: Option<BorrowedFd<'_>>) -> Result<OwnedFd> {
+        if let Some(plugin) = &record.plugin {
+            return Sandbox::new(&self.config, plugin).prepare();
+        }
+
+        // One that removes itself does so after a power cut, too. A pod's never starts twice.
+        let options = isopod_images::MountOptions {
+            volatile: record.host.auto_remove || record.pod.is_some(),
+            idmap,
+            ..isopod_images::MountOptions::default()
+        };
+        self.images
+            .store()
+            .snapshots()
+            .mounts(&record.id)
+            .and_then(|mounts| mounts.open(&options))
+            .map_err(|source| {
+                Error::internal(format_args!("mount the root file system of {}", record.id))
+                    .because(source)
+            })
+    }
+
+    fn supervisor_config(
+        &self,
+        record: &Record,
+        log_fifo: Option<PathBuf>,
+    ) -> Result<isopod_supervisor::Config> {
         Ok(isopod_supervisor::Config {
             id: record.id.clone(),
             runtime_root: self.runtime.root().to_path_buf(),
@@ -137,7 +154,7 @@ impl Supervisors {
             open_stdin: record.config.open_stdin,
             removed_at_end: record.host.auto_remove,
             mounts: Vec::new(),
-            log: log_plan(&self.config, record)?,
+            log: log_plan(&self.config, record, log_fifo)?,
         })
     }
 

@@ -24,8 +24,12 @@ impl VolumeService {
         &self,
         name: String,
         anonymous: bool,
-        request: CreateVolume,
+        mut request: CreateVolume,
     ) -> Result<Volume> {
+        if !matches!(request.driver.as_str(), "" | "local") {
+            request.driver = self.plugins.driver_name(&request.driver);
+        }
+
         traced(super::span(&name), "create the volume", async {
             check(&name, &request)?;
             let name_lock = self.name_lock(&name);

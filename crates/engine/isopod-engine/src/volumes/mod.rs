@@ -42,8 +42,8 @@ pub struct VolumeService {
     events: Arc<EventService>,
     containers: Arc<ContainerStore>,
     runtime: Arc<RuntimeService>,
+    plugins: Arc<Plugins>,
 
-    plugins: Plugins,
     root: PathBuf,
     by_name: Mutex<BTreeMap<String, Volume>>,
     /// The locks that serialise creating and mounting the volume of each name.
@@ -75,6 +75,7 @@ impl VolumeService {
         events: &Arc<EventService>,
         containers: &Arc<ContainerStore>,
         runtime: &Arc<RuntimeService>,
+        plugins: &Arc<Plugins>,
         by_name: BTreeMap<String, Volume>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -83,7 +84,7 @@ impl VolumeService {
             events: Arc::clone(events),
             containers: Arc::clone(containers),
             runtime: Arc::clone(runtime),
-            plugins: Plugins::default(),
+            plugins: Arc::clone(plugins),
             root: config.data_root.join("volumes"),
             by_name: Mutex::new(by_name),
             name_locks: NameLocks::default(),
@@ -153,9 +154,10 @@ impl VolumeService {
         self.events.emit(EventType::Volume, action, name, attributes);
     }
 
-    /// Returns the names of the volume plugins on this host.
-    pub(crate) fn plugin_names(&self) -> Vec<String> {
-        self.plugins.names()
+    /// Returns the names of the recorded volumes of a driver.
+    pub(crate) fn names_of_driver(&self, driver: &str) -> Vec<String> {
+        let volumes = self.lock();
+        volumes.values().filter(|it| it.driver == driver).map(|it| it.name.clone()).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::VolumeService;
 use crate::error::{Error, Result};
-use crate::plugins::{Plugin, PluginVolume};
+use crate::plugins::{Capability, Plugin, PluginVolume};
 use crate::{CreateVolume, MountKind, MountPoint, Volume};
 use isopod_base::times::Timestamp;
 use std::collections::BTreeMap;
@@ -47,7 +47,8 @@ impl VolumeService {
         let failed = |error: Error| {
             Error::new(error.kind(), format_args!("create {name}: {}", error.full_message()))
         };
-        let plugin = self.plugins.wait_for(&request.driver).await.map_err(failed)?;
+        let plugin =
+            self.plugins.wait_for(&request.driver, Capability::Volume).await.map_err(failed)?;
         plugin.create(name, &request.options).await.map_err(failed)?;
         let reported = plugin
             .get(name)
@@ -65,7 +66,7 @@ impl VolumeService {
 
     /// A volume that a plugin has and nobody made here.
     pub(super) async fn find_in_plugins(&self, name: &str) -> Option<Volume> {
-        for driver in self.plugins.names() {
+        for driver in self.plugins.names(Capability::Volume) {
             let found = async {
                 let plugin = self.plugins.find(&driver).await?;
                 match plugin.get(name).await? {
@@ -90,7 +91,7 @@ impl VolumeService {
     pub(super) async fn volumes_of_plugins(&self) -> (Vec<Volume>, Vec<String>) {
         let mut volumes = Vec::new();
         let mut warnings = Vec::new();
-        for driver in self.plugins.names() {
+        for driver in self.plugins.names(Capability::Volume) {
             let reported = async {
                 let plugin = self.plugins.find(&driver).await?;
                 let scope = plugin.scope().await?;
@@ -155,7 +156,10 @@ impl VolumeService {
     ) -> Result<()> {
         let mut volumes = BTreeMap::new();
         for point in points.iter().filter(|point| point.is_of_plugin()) {
-            volumes.insert(point.name.clone(), self.plugins.wait_for(&point.driver).await?);
+            volumes.insert(
+                point.name.clone(),
+                self.plugins.wait_for(&point.driver, Capability::Volume).await?,
+            );
         }
 
         let mut places = BTreeMap::new();

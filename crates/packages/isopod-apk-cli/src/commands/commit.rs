@@ -157,7 +157,7 @@ fn preview(
                 Some((info(change.new.or(change.old)?), change.new.and(change.old)))
             })
             .collect();
-        group.sort_by(|a, b| a.0.display_order(b.0));
+        isopod_sort::sort_by(&mut group, |a, b| a.0.display_order(b.0));
         if group.is_empty() {
             continue;
         }

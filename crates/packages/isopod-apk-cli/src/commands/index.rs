@@ -119,7 +119,7 @@ fn collect(
 }
 
 fn new_index(context: &Context<'_>, mut packages: Vec<PackageInfo>) -> Index {
-    packages.sort_by(|a, b| a.display_order(b).then(a.id.cmp(&b.id)));
+    isopod_sort::sort_by(&mut packages, |a, b| a.display_order(b).then(a.id.cmp(&b.id)));
     packages.dedup_by_key(|info| info.id);
     Index {
         description: context.arguments.value("description").unwrap_or_default().to_owned(),

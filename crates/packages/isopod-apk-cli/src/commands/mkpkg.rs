@@ -150,7 +150,7 @@ fn set_field(control: &mut Control, field: &str, value: &str) -> Option<()> {
     let checked = |is_valid: bool| is_valid.then(|| Text::from(value));
     let dependencies = || {
         let mut list: Vec<_> = Dependency::list(value).collect();
-        list.sort_by_key(|dependency| dependency.name);
+        isopod_sort::sort_by_key(&mut list, |dependency| dependency.name);
         let is_valid =
             list.iter().all(|dependency| dependency.is_valid() && dependency.tag.is_empty());
         is_valid

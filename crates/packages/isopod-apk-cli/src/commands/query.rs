@@ -107,7 +107,7 @@ fn query(context: &Context<'_>) -> Status {
         .filter_map(|&id| summary.value(&database, id, summary.names[0]))
         .flat_map(|node| node.strings());
     let mut names: Vec<_> = values.map(|value| Dependency::parse(&value).name.to_owned()).collect();
-    names.sort_by(|a, b| name_order(a, b));
+    isopod_sort::sort_by(&mut names, |a, b| name_order(a, b));
     names.dedup();
     match format {
         Format::Default => names.iter().for_each(|name| context.console.line(name)),
@@ -140,7 +140,7 @@ fn list(context: &Context<'_>) -> Status {
             .flat_map(|&id| database.universe[id].info.provided().map(move |(name, _)| (name, id)))
             .collect();
         rows.retain(|(name, _)| is_asked(name));
-        rows.sort_by(|a, b| name_order(a.0, b.0));
+        isopod_sort::sort_by(&mut rows, |a, b| name_order(a.0, b.0));
     }
     for (provided, id) in rows {
         let prefix = if provided.is_empty() { String::new() } else { format!("<{provided}> ") };

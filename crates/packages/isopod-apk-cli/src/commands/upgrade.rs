@@ -176,7 +176,7 @@ fn note_orphans(context: &Context<'_>, database: &Database<'_>, changes: &[Chang
     let orphans =
         packages.filter(|package| package.repositories == 0 && package.info.installed_size > 0);
     let mut names: Vec<&str> = orphans.map(|package| &*package.info.name).collect();
-    names.sort_by(|a, b| name_order(a, b));
+    isopod_sort::sort_by(&mut names, |a, b| name_order(a, b));
     if !names.is_empty() {
         context.console.info("NOTE: Consider running apk upgrade with --prune and/or --available.");
         context.console.info("The following packages are no longer available from a repository:");

@@ -415,7 +415,7 @@ impl Transaction<'_, '_> {
         // first.
         let mut directories: Vec<_> =
             old.directories.iter().map(|directory| &directory.path).collect();
-        directories.sort();
+        isopod_sort::sort(&mut directories);
         for path in directories.into_iter().rev() {
             self.modified_directories.insert(path.clone());
             let users = self.directory_users.entry(path.clone()).or_insert(1);

@@ -1,7 +1,8 @@
-//! The socket to a log collector.
+//! The socket or FIFO to a log collector.
 
 use crate::config::{GelfTransport, OutletKind, SyslogAddress};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 use std::io;
@@ -16,11 +17,18 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// Largest acknowledgement that is read.
 const ACK_BYTES: usize = 1024;
 
-/// A connected socket. No call blocks past the deadline that it is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Datagram,
+    Stream,
+    Fifo,
+}
+
+/// A connected socket or an open FIFO. No call blocks past the deadline that it is given.
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: OwnedFd,
-    is_stream: bool,
+    transport: Transport,
     /// Bytes of the current packet that were sent.
     sent: usize,
     /// The part of an acknowledgement that has arrived.
@@ -31,6 +39,7 @@ impl Connection {
     pub(super) fn open(kind: &OutletKind) -> io::Result<Self> {
         let address = match kind {
             OutletKind::Journal { socket, .. } => return Self::unix_datagram(socket),
+            OutletKind::Plugin { fifo } => return Self::fifo(fifo),
             OutletKind::Gelf(config) if config.transport == GelfTransport::Tcp => {
                 return Self::tcp(&config.address);
             }
@@ -43,20 +52,31 @@ impl Connection {
             SyslogAddress::Unixgram(path) => Self::unix_datagram(path),
             // The path does not show the socket's type, so both are tried.
             SyslogAddress::Unix(path) => Self::unix_datagram(path)
-                .or_else(|_| Ok(Self::new(UnixStream::connect(path)?, true))),
+                .or_else(|_| Ok(Self::new(UnixStream::connect(path)?, Transport::Stream))),
             SyslogAddress::Udp(address) => Self::udp(address),
             SyslogAddress::Tcp(address) => Self::tcp(address),
         }
     }
 
-    fn new(socket: impl Into<OwnedFd>, is_stream: bool) -> Self {
-        Self { socket: socket.into(), is_stream, sent: 0, received: Vec::new() }
+    fn new(socket: impl Into<OwnedFd>, transport: Transport) -> Self {
+        Self { socket: socket.into(), transport, sent: 0, received: Vec::new() }
+    }
+
+    /// Opens a FIFO, which fails while nobody reads it. Its directory is the plugin's, so the file
+    /// may have been replaced by any other.
+    fn fifo(path: &Path) -> io::Result<Self> {
+        let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let fifo = rustix::fs::open(path, flags, Mode::empty())?;
+        if FileType::from_raw_mode(rustix::fs::fstat(&fifo)?.st_mode) != FileType::Fifo {
+            return Err(io::Error::other(format!("{} is not a FIFO", path.display())));
+        }
+        Ok(Self::new(fifo, Transport::Fifo))
     }
 
     fn unix_datagram(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         socket.connect(path)?;
-        Ok(Self::new(socket, false))
+        Ok(Self::new(socket, Transport::Datagram))
     }
 
     fn udp(address: &str) -> io::Result<Self> {
@@ -65,19 +85,19 @@ impl Connection {
                 if address.is_ipv4() { IpAddr::from([0u8; 4]) } else { IpAddr::from([0u8; 16]) };
             let socket = UdpSocket::bind((any, 0))?;
             socket.connect(address)?;
-            Ok(Self::new(socket, false))
+            Ok(Self::new(socket, Transport::Datagram))
         })
     }
 
     fn tcp(address: &str) -> io::Result<Self> {
         first_address(address, |address| {
-            Ok(Self::new(TcpStream::connect_timeout(&address, CONNECT_LIMIT)?, true))
+            Ok(Self::new(TcpStream::connect_timeout(&address, CONNECT_LIMIT)?, Transport::Stream))
         })
     }
 
     /// Returns whether the collector has closed the stream. A write would succeed and be lost.
     pub(super) fn is_closed(&self) -> bool {
-        self.is_stream
+        self.transport == Transport::Stream
             && match recv(&self.socket, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
                 Ok((length, _)) => length == 0,
                 Err(error) => error != Errno::AGAIN,
@@ -94,8 +114,12 @@ impl Connection {
     ) -> io::Result<()> {
         let mut was_refused = false;
         while self.sent < packet.len() {
-            let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-            match send(&self.socket, &packet[self.sent..], flags) {
+            let rest = &packet[self.sent..];
+            let written = match self.transport {
+                Transport::Fifo => rustix::io::write(&self.socket, rest),
+                _ => send(&self.socket, rest, SendFlags::DONTWAIT | SendFlags::NOSIGNAL),
+            };
+            match written {
                 Ok(length) => self.sent += length,
                 Err(Errno::AGAIN | Errno::INTR) => self.wait(PollFlags::OUT, deadline)?,
                 // UDP reports the fate of an earlier datagram, and has not sent this one.

@@ -9,7 +9,7 @@ use isopod_supervisor::{
     FluentdConfig, GelfCompression, GelfConfig, GelfTransport, OutletConfig, OutletKind,
     SyslogAddress, SyslogFormat,
 };
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The socket of the systemd journal.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -25,13 +25,19 @@ pub(super) fn check(driver: Driver, options: &Options<'_>) -> Result<()> {
         Driver::Fluentd => {
             fluentd(options, String::new(), Vec::new()).and(fluentd_buffer(options)).map(drop)
         }
-        Driver::JsonFile | Driver::Local | Driver::Journald | Driver::None => Ok(()),
+        Driver::JsonFile | Driver::Local | Driver::Journald | Driver::None | Driver::Plugin => {
+            Ok(())
+        }
     }
 }
 
 /// Returns where a container's lines are sent. Fails if the collector cannot be reached, unless
 /// the driver connects in the background.
-pub(super) fn outlet(record: &Record, settings: &Settings) -> Result<Option<OutletConfig>> {
+pub(super) fn outlet(
+    record: &Record,
+    settings: &Settings,
+    fifo: Option<PathBuf>,
+) -> Result<Option<OutletConfig>> {
     let options = Options(&record.host.log.options);
     let kind = match settings.driver {
         Driver::Journald => journal(record, settings)?,
@@ -44,6 +50,12 @@ pub(super) fn outlet(record: &Record, settings: &Settings) -> Result<Option<Outl
             ];
             fields.extend(attributes(record, settings)?);
             fluentd(&options, tag(&settings.tag, record)?, fields)?
+        }
+        Driver::Plugin => {
+            let buffer_bytes = settings.buffer_bytes;
+            return Ok(
+                fifo.map(|fifo| OutletConfig { kind: OutletKind::Plugin { fifo }, buffer_bytes })
+            );
         }
         Driver::JsonFile | Driver::Local | Driver::None => return Ok(None),
     };
