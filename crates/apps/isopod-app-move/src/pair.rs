@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use isopod_base::files::{FileError, sync_directory};
+use isopod_base::files::{FileError, remove_tree, sync_directory};
 use serde::{Deserialize, Serialize};
 
 use crate::mirror::{Mirror, Pass, ensure_room, used_bytes};
@@ -68,7 +68,7 @@ impl Pair {
                 return Ok(());
             }
         }
-        remove(&self.destination)?;
+        remove_tree(&self.destination)?;
         rename(&self.aside(), &self.destination)
     }
 
@@ -146,13 +146,13 @@ impl Pair {
 
         let partial = self.beside(&self.source, "partial");
         let copy = || {
-            remove(&partial)?;
+            remove_tree(&partial)?;
             std::fs::create_dir(&partial)?;
             ensure_room(&partial, used_bytes(&self.destination)?)?;
             Mirror::new(self.destination.clone(), partial.clone()).copy(Pass::Final)?;
             rename(&partial, staged)
         };
-        copy().inspect_err(|_| drop(remove(&partial)))
+        copy().inspect_err(|_| drop(remove_tree(&partial)))
     }
 
     fn beside(&self, path: &Path, suffix: &str) -> PathBuf {
@@ -190,14 +190,6 @@ pub(crate) fn exists(path: &Path) -> Result<bool, FileError> {
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
     std::fs::rename(from, to).with_context(|| format!("cannot rename {}", from.display()))?;
     Ok(sync_directory(&to.join(".."))?)
-}
-
-/// Deletes a directory with its content, if it exists.
-pub fn remove(directory: &Path) -> Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot delete {}", directory.display())),
-    }
 }
 
 #[cfg(test)]

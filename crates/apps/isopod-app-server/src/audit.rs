@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use isopod_app::{AUDIT_DIRECTORY, parent_of};
 use isopod_app_api::{AuditEntry, AuditLog, AuditQuery, Code, Problem};
 use isopod_base::times::Timestamp;
@@ -134,12 +134,8 @@ impl Audit {
 
     /// Lists the files, the oldest first.
     fn files(&self) -> Result<Vec<PathBuf>> {
-        let context = || format!("cannot list {}", self.directory.display());
-        let listing = files::optional(self.directory.read_dir()).with_context(context)?;
-        let paths = listing.into_iter().flatten().map(|entry| entry.map(|it| it.path()));
-        let mut paths = paths.collect::<Result<Vec<_>, _>>().with_context(context)?;
+        let mut paths = files::list(&self.directory)?;
         paths.retain(|path| path.extension().is_some_and(|it| it == "jsonl"));
-        paths.sort();
         Ok(paths)
     }
 }

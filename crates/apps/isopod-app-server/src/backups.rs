@@ -42,11 +42,9 @@ pub(crate) fn open(machine: &Machine) -> Result<Backups> {
 
 /// Stores an operation for each journal that has none, which is so after a reboot.
 pub(crate) fn resume(queue: &Queue) {
-    let directory = queue.machine.data_root.join(RESTORES_DIRECTORY);
-    let entries = match directory.read_dir() {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == ErrorKind::NotFound => return,
-        Err(error) => return tracing::error!(%error, "cannot look for unfinished restores"),
+    let paths = match files::list(&queue.machine.data_root.join(RESTORES_DIRECTORY)) {
+        Ok(paths) => paths,
+        Err(error) => return tracing::error!("{}", isopod_base::chain(&error)),
     };
     let submit = |path: PathBuf| {
         let Some(Journal { id, caller, request, .. }) = Journal::read(&path)? else {
@@ -58,12 +56,8 @@ pub(crate) fn resume(queue: &Queue) {
         }
         anyhow::Ok(())
     };
-    for entry in entries {
-        let path = entry.map(|entry| entry.path());
-        if path.as_ref().is_ok_and(|path| path.extension().is_none_or(|it| it != "json")) {
-            continue;
-        }
-        if let Err(error) = path.map_err(Into::into).and_then(submit) {
+    for path in paths.into_iter().filter(|path| path.extension().is_some_and(|it| it == "json")) {
+        if let Err(error) = submit(path) {
             tracing::error!("cannot go on with a restore: {error:#}");
         }
     }

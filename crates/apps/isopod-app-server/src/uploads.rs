@@ -17,7 +17,7 @@ use isopod_app_api::upload::{
     UPLOADS_DIRECTORY, Up,
 };
 use isopod_app_api::{Code, Problem};
-use isopod_base::files::{ignore_missing, optional};
+use isopod_base::files::{self, ignore_missing};
 use isopod_base::{Algorithm, Hasher};
 use isopod_compose_files::IGNORED_LIST;
 
@@ -230,11 +230,8 @@ pub(crate) fn check_terms(terms: &Up) -> Result<(), Problem> {
 
 /// Deletes the blobs that no client has used for a week.
 pub(crate) fn expire(data_root: &Path) -> io::Result<()> {
-    let Some(applications) = optional(data_root.join(UPLOADS_DIRECTORY).read_dir())? else {
-        return Ok(());
-    };
-    for application in applications {
-        prune(&application?.path(), UNUSED_AGE, &BTreeSet::new())?;
+    for home in files::list(&data_root.join(UPLOADS_DIRECTORY))? {
+        prune(&home, UNUSED_AGE, &BTreeSet::new())?;
     }
     Ok(())
 }

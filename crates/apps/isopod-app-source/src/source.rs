@@ -190,15 +190,7 @@ impl Sources {
 
     /// Returns the names of the projects that were pushed.
     pub fn names(&self) -> Result<Vec<String>> {
-        let entries = match self.0.read_dir() {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            listed => listed.with_context(|| format!("list {}", self.0.display()))?,
-        };
-        let mut names = Vec::new();
-        for entry in entries {
-            // A name that is not UTF-8 is no project's.
-            names.extend(entry?.file_name().into_string());
-        }
+        let mut names = files::names(&self.0)?;
         // One project that cannot be examined must not hold up the pushes of all others.
         names.retain(|name| self.has(name).unwrap_or(false));
         Ok(names)

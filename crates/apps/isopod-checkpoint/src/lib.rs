@@ -18,12 +18,11 @@ mod stored;
 mod tests;
 
 use std::fs::DirBuilder;
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{CHECKPOINT_DIRECTORY, Checkpoint};
-use isopod_base::files::FileError;
+use isopod_base::files::{self, FileError};
 pub use isopod_mirror::snapshot::Changes;
 use isopod_transaction::checkpoints::time_of;
 
@@ -133,12 +132,7 @@ impl Checkpoints {
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
-        let directory = self.directory();
-        let paths = directory.read_dir().and_then(|all| all.map(|it| Ok(it?.path())).collect());
-        match paths {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            paths => Ok(paths.map_err(FileError::at("list", &directory))?),
-        }
+        Ok(files::list(&self.directory())?)
     }
 
     fn directory(&self) -> PathBuf {

@@ -1,13 +1,11 @@
 //! The changes that the site's server hands to an engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::DirEntry;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_app::{CheckpointReason, DIRECTORY, Options, Source, Submission, VariableUpdate};
 use isopod_app_service::Requester;
-use isopod_base::files::FileError;
+use isopod_base::files;
 use isopod_client::{Client, Endpoint};
 
 use crate::client::{Audience, Peer};
@@ -81,12 +79,7 @@ impl Directories<'_> {
 
     /// Returns the names of the applications that have files.
     pub(crate) fn applications(self) -> Result<Vec<String>> {
-        let directory = self.data_root.join(DIRECTORY);
-        let name = |entry: DirEntry| entry.file_name().display().to_string();
-        match directory.read_dir().and_then(|all| all.map(|it| it.map(name)).collect()) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            names => Ok(names.map_err(FileError::at("list", &directory))?),
-        }
+        Ok(files::names(&self.data_root.join(DIRECTORY))?)
     }
 
     /// Lets an application start again after a failed upgrade or return: a backup has replaced its data.

@@ -233,17 +233,9 @@ impl Store {
 
     /// Returns the files by their names, which are days since 1970.
     fn days(&self) -> io::Result<BTreeMap<i64, PathBuf>> {
-        let entries = match self.directory.read_dir() {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-            entries => entries?,
-        };
-        let mut days = BTreeMap::new();
-        for entry in entries {
-            let entry = entry?;
-            let day = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok());
-            days.extend(day.map(|day| (day.into(), entry.path())));
-        }
-        Ok(days)
+        let day =
+            |name: String| Some((name.parse::<i32>().ok()?.into(), self.directory.join(name)));
+        Ok(files::names(&self.directory)?.into_iter().filter_map(day).collect())
     }
 }
 

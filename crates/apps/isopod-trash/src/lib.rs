@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use isopod_app::{Author, DIRECTORY, TRASH_DIRECTORY};
-use isopod_base::files::FileError;
+use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
 
 pub use self::entry::{AnonymousMount, Entry, INCOMPLETE_FILE, Item, OpenEntry, Origin};
@@ -110,17 +110,8 @@ impl Trash {
 
     /// Lists the entries, the oldest first. Those that cannot be read come before them.
     pub fn list(&self) -> Result<Vec<Result<Entry>>> {
-        let directory = self.directory();
-        let listing = match directory.read_dir() {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            listing => listing.map_err(FileError::at("list", &directory))?,
-        };
-
-        let mut entries = Vec::new();
-        for found in listing {
-            let path = found.map_err(FileError::at("list", &directory))?.path();
-            entries.extend(Entry::read(&path).transpose());
-        }
+        let paths = files::list(&self.directory())?;
+        let mut entries = Vec::from_iter(paths.iter().filter_map(|it| Entry::read(it).transpose()));
         entries.sort_by_key(|entry| entry.as_ref().ok().map(|it| it.expires().nanos()));
         Ok(entries)
     }

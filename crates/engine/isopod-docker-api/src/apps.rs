@@ -22,8 +22,7 @@ use isopod_app::{
     Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL_HEADER,
     RECORD_FILE, Request,
 };
-use isopod_base::files::optional;
-use isopod_base::lock;
+use isopod_base::{files, lock};
 use isopod_engine::Engine;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -258,17 +257,9 @@ fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
 
 /// Returns the names of the applications' directories, sorted.
 pub(crate) fn names(data_root: &Path) -> io::Result<Vec<String>> {
-    let Some(entries) = optional(data_root.join(DIRECTORY).read_dir())? else {
-        return Ok(Vec::new());
-    };
-
-    let mut names = Vec::new();
-    for entry in entries {
-        // A project's name is ASCII. A restore stages a directory under a name that starts with a dot.
-        let name = entry?.file_name().into_string().ok();
-        names.extend(name.filter(|name| !name.starts_with('.')));
-    }
-    names.sort();
+    let mut names = files::names(&data_root.join(DIRECTORY))?;
+    // A restore stages a directory under a name that starts with a dot.
+    names.retain(|name| !name.starts_with('.'));
     Ok(names)
 }
 

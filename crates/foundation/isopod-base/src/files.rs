@@ -62,6 +62,21 @@ pub fn read_text(path: &Path) -> Result<Option<String>, FileError> {
     optional(crate::text::read(path)).map_err(FileError::at("cannot read", path))
 }
 
+/// Lists a directory in order. One that is missing is empty.
+pub fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let paths = directory.read_dir().and_then(|all| all.map(|it| Ok(it?.path())).collect());
+    let paths = optional(paths).map_err(FileError::at("cannot list", directory))?;
+    let mut paths: Vec<PathBuf> = paths.unwrap_or_default();
+    paths.sort();
+    Ok(paths)
+}
+
+/// Like [`list`], but returns only the names, and only those that are UTF-8.
+pub fn names(directory: &Path) -> Result<Vec<String>, FileError> {
+    let name = |path: &PathBuf| Some(path.file_name()?.to_str()?.to_owned());
+    Ok(list(directory)?.iter().filter_map(name).collect())
+}
+
 /// Removes a file, if it exists.
 pub fn remove(path: &Path) -> Result<(), FileError> {
     ignore_missing(fs::remove_file(path)).map_err(FileError::at("cannot remove", path))
@@ -133,6 +148,16 @@ mod tests {
         replace(&path, b"two", 0o600).expect("second");
         assert_eq!(fs::read(&path).expect("reads"), b"two");
         assert_eq!(fs::read_dir(dir.path()).expect("lists").count(), 1);
+    }
+
+    #[test]
+    fn only_a_missing_directory_is_listed_as_empty() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let (a, b) = (dir.path().join("a"), dir.path().join("b"));
+        assert!(list(&a).expect("missing").is_empty());
+        fs::write(&b, b"").and_then(|()| fs::write(&a, b"")).expect("writes");
+        assert_eq!(names(dir.path()).expect("lists"), ["a", "b"]);
+        assert!(list(&a).is_err());
     }
 
     #[test]

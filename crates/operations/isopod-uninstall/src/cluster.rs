@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use crate::files::{entries, list, resolve};
+use crate::files::{entries, resolve};
 use crate::installation::Installation;
 use crate::processes::Process;
 
@@ -80,7 +80,7 @@ pub(crate) fn find(
 
     for path in named {
         ensure!(
-            is_cluster(path) || list(path)?.is_empty(),
+            is_cluster(path) || isopod_base::files::list(path)?.is_empty(),
             "{} is not the data directory of an isopod server or agent",
             path.display()
         );

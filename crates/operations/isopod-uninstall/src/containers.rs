@@ -49,7 +49,7 @@ pub(crate) fn running(installation: &Installation) -> Vec<String> {
 pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
     let Some(exec_root) = &installation.exec_root else { return Ok(Vec::new()) };
     let containers = Runtime::new(exec_root.join("runtime")).list()?.len();
-    let pods = crate::files::list(&exec_root.join("pods"))?.len();
+    let pods = isopod_base::files::list(&exec_root.join("pods"))?.len();
     if containers + pods == 0 {
         return Ok(Vec::new());
     }

@@ -11,6 +11,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use isopod_base::files::list;
 use isopod_client::api::apps::Application;
 
 use crate::cluster::{Cluster, PURGE_MARK};
@@ -295,7 +296,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
         bail!("{} holds data of {engine}: run this without --purge", root.display());
     }
     // Nothing is deleted from a root that is not ours.
-    if !installation.owns_data_root && !files::list(root)?.is_empty() {
+    if !installation.owns_data_root && !list(root)?.is_empty() {
         bail!("{} is not the data root of an isopod engine; nothing was changed", root.display());
     }
 
@@ -304,7 +305,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
         refuse_primary(cluster)?;
         folders.extend(node_folders(installation, cluster));
 
-        let claims = files::list(&cluster.directory.join("storage"))?.len();
+        let claims = list(&cluster.directory.join("storage"))?.len();
         let content = format!("the cluster's objects and keys, and claims ({claims})");
         let mut paths = join_all(&cluster.directory, &CLUSTER);
         paths.push(cluster.directory.join(PURGE_MARK));
@@ -313,9 +314,9 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
 
     if installation.owns_data_root {
         let is_volume = |path: &&PathBuf| path.join("_data").exists();
-        let volumes = files::list(&root.join("volumes"))?.iter().filter(is_volume).count();
+        let volumes = list(&root.join("volumes"))?.iter().filter(is_volume).count();
         let mut content = format!("images, containers and volumes ({volumes})");
-        if let count @ 1.. = files::list(&root.join("applications"))?.len() {
+        if let count @ 1.. = list(&root.join("applications"))?.len() {
             content += &format!(", and the dashboard's applications with their files ({count})");
         }
         folders.push(Folder::new(root, content, Kind::Own, data_root_entries(root)));

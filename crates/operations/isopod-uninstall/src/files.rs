@@ -2,24 +2,10 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{FileError, ignore_missing};
-
-/// Lists a directory in order. One that is missing is empty.
-pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
-    let read = || -> io::Result<Vec<PathBuf>> {
-        fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
-    };
-    let mut paths = match read() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        listed => listed.map_err(FileError::at("list", directory))?,
-    };
-    paths.sort();
-    Ok(paths)
-}
+use isopod_base::files::{FileError, ignore_missing, list};
 
 /// Like [`list`], for a search in places that may vanish or belong to others, such as `/proc`. An
 /// unreadable directory is empty, so no refusal and no question may depend on this.
@@ -78,17 +64,6 @@ pub(crate) fn remove(path: &Path, mount_points: &[PathBuf]) -> Result<(), FileEr
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_unreadable_directory_is_not_an_empty_one() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("data");
-        assert!(list(&path).unwrap().is_empty());
-
-        // Unlike a directory's mode, a loop of links stops root too.
-        std::os::unix::fs::symlink("data", &path).unwrap();
-        assert!(list(&path).is_err());
-    }
 
     #[test]
     fn links_and_mounts_lead_nowhere() {

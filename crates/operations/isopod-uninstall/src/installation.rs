@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::cluster::{self, Cluster};
-use crate::files::{list, resolve};
+use crate::files::resolve;
 use crate::processes::Process;
 
 pub(crate) const ENGINE_LOCK: &str = "engine.lock";
@@ -239,7 +239,7 @@ fn find_exec_root(data_root: &Path, configured: PathBuf, processes: &[Process]) 
 
 /// Reads a copy of the journal, which a running engine has locked and a dry run must not repair.
 fn read_pod_records(data_root: &Path) -> Result<PodRecords> {
-    let files = list(&data_root.join("journal"))?;
+    let files = isopod_base::files::list(&data_root.join("journal"))?;
     let has_journal = files.iter().any(|file| file.ends_with("lock"));
     if !has_journal {
         return Ok(PodRecords::default());

@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::files;
 use isopod_base::times::Timestamp;
 use isopod_fleet::FleetLock;
 use isopod_init_config::{Request, State};
@@ -223,12 +224,7 @@ fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Resu
 
 /// Fails unless every health program succeeds. One that still runs at the deadline is killed.
 fn run_health_programs(host: &Host, deadline: Instant) -> Result<()> {
-    let programs = match std::fs::read_dir(host.path(HEALTH_CHECKS)?) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        listing => listing.with_context(|| format!("cannot list {HEALTH_CHECKS}"))?,
-    };
-    for program in programs {
-        let path = program?.path();
+    for path in files::list(&host.path(HEALTH_CHECKS)?)? {
         let child = Command::new(&path).stdin(Stdio::null()).spawn();
         let mut child = child.with_context(|| format!("cannot run {}", path.display()))?;
         while child.try_wait()?.is_none() && Instant::now() < deadline {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files::remove_tree;
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::{Node, Taint, TaintEffect};
@@ -129,9 +130,9 @@ pub(super) async fn restore(transfer: &Transfer) -> Result<()> {
         };
         let data = spawn_blocking(extract).await??;
 
-        pair::remove(&pair.destination)?;
+        remove_tree(&pair.destination)?;
         pair::rename(&data, &pair.destination)?;
-        pair::remove(&scratch)?;
+        remove_tree(&scratch)?;
     }
     Ok(())
 }
@@ -141,7 +142,8 @@ pub(super) async fn discard(transfer: &Transfer) -> Result<()> {
     for (_, pair) in copied(transfer) {
         let scratch = beside(&pair.destination, "restore", transfer);
         let pair = pair.clone();
-        spawn_blocking(move || pair::remove(&scratch).and_then(|()| pair.put_back())).await??;
+        spawn_blocking(move || remove_tree(&scratch)).await??;
+        spawn_blocking(move || pair.put_back()).await??;
     }
     Ok(())
 }

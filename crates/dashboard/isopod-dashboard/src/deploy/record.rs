@@ -2,7 +2,6 @@
 //! recent revisions of manifests. A compose project's history is the site's.
 
 use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -127,13 +126,9 @@ impl Application {
 
     /// Returns the applications that have a revision or a draft.
     pub(crate) fn all(root: &Path) -> Result<Vec<Self>, Failure> {
-        let entries = match fs::read_dir(root) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            listed => listed.map_err(FileError::at("read", root))?,
-        };
-        let is_known = |folder: PathBuf| [RECORD, DRAFT].iter().any(|it| folder.join(it).exists());
-        let recorded = entries.flatten().filter(|entry| is_known(entry.path()));
-        recorded.map(|entry| Self::open(root, &entry.file_name().to_string_lossy())).collect()
+        let mut names = files::names(root)?;
+        names.retain(|name| [RECORD, DRAFT].iter().any(|it| root.join(name).join(it).exists()));
+        names.iter().map(|name| Self::open(root, name)).collect()
     }
 
     /// Returns the directory against which the definition's relative paths are resolved.

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use isopod_base::files::optional;
+use isopod_base::files;
 use isopod_images::{Image, Images};
 use isopod_journal::Journal;
 use serde::Deserialize;
@@ -122,15 +122,8 @@ fn read_hold_file(path: &Path) -> io::Result<HoldFile> {
 
 /// Lists the clusters' files. A machine without a cluster has no such directory.
 fn hold_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let Some(entries) = optional(std::fs::read_dir(directory))? else { return Ok(Vec::new()) };
-
-    let mut paths = Vec::new();
-    for entry in entries {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "json") {
-            paths.push(path);
-        }
-    }
+    let mut paths = files::list(directory)?;
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
     Ok(paths)
 }
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::mirror::{self, Pass, ensure_room, used_bytes};
 use isopod_app_move::mover::{self, Progress, RETRY_DELAY, Sides, Step};
-use isopod_app_move::pair::{Pair, remove};
+use isopod_app_move::pair::Pair;
 use isopod_app_move::verdict::{Verdict, judge};
 use isopod_app_move::{Kind, Phase};
+use isopod_base::files::remove_tree;
 use isopod_client::api::apps::{Lock, Place};
 use isopod_client::{Client, Endpoint};
 use isopod_command::Parsed;
@@ -225,7 +226,7 @@ impl Worker {
         for (transfer, pair) in self.pairs() {
             let is_healthy = self.record.healthy.contains(&transfer);
             let judged = self.optionally(|worker| {
-                remove(&pair.destination)?;
+                remove_tree(&pair.destination)?;
                 let size_bytes = worker.call(&Order::Measure { transfer: transfer.clone() })?;
                 std::fs::create_dir(&pair.destination)?;
                 ensure_room(&pair.destination, size_bytes)?;
@@ -239,7 +240,7 @@ impl Worker {
                 Verdict::KeepOld
             });
             if verdict != Verdict::TakeBack {
-                remove(&pair.destination)?;
+                remove_tree(&pair.destination)?;
             }
             self.record.verdicts.insert(transfer, verdict);
         }

@@ -224,31 +224,18 @@ impl Snapshots {
 
 /// Returns the snapshots in a directory, the oldest first. Other files are left out.
 pub fn list(directory: &Path) -> Result<Vec<Summary>, Error> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(FileError::at("list", directory))?,
-    };
-
     let mut all = Vec::new();
-    for entry in entries {
-        let name = match entry {
-            Ok(entry) => entry.file_name(),
-            Err(error) => {
-                tracing::warn!("cannot list all of {}: {error}", directory.display());
-                continue;
-            }
-        };
-        match name.to_str().map(|name| find(directory, name)) {
-            Some(Ok(summary)) => all.push(summary),
+    for name in files::names(directory)? {
+        match find(directory, &name) {
+            Ok(summary) => all.push(summary),
             // The directory may hold files that are not snapshots.
-            None
-            | Some(Err(
+            Err(
                 Error::Name(_)
                 | Error::NotFound(_)
                 | Error::Format { source: FormatError::Foreign, .. },
-            )) => {}
+            ) => {}
             // One unreadable or damaged file must not hide the other snapshots.
-            Some(Err(error)) => tracing::warn!("{}", chain(&error)),
+            Err(error) => tracing::warn!("{}", chain(&error)),
         }
     }
     sort(&mut all);

@@ -54,11 +54,8 @@ impl Intents {
     }
 
     fn list(&self) -> io::Result<Vec<(PathBuf, Intent)>> {
-        let Some(entries) = files::optional(fs::read_dir(&self.0))? else { return Ok(Vec::new()) };
-
         let mut intents = Vec::new();
-        for entry in entries {
-            let path = entry?.path();
+        for path in files::list(&self.0)? {
             let is_temporary = path.extension().is_none_or(|it| it != "json");
             if is_temporary {
                 continue;
