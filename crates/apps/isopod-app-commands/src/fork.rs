@@ -21,7 +21,7 @@ pub const FORK: Description = Description {
     usage: "[OPTIONS] [APP]",
     summary: "Start a copy of an application with its data, cut off from the outside",
     details: "The copy has the data and the release of a checkpoint, by default a new one. Its name \
-              is printed. With `-p NAME`, `compose exec`, `compose logs` and `compose cp` reach it, \
+              is printed. `compose -p NAME` reaches it with `exec`, `logs` and `cp`, \
               and `down --volumes` deletes it before it expires.",
     examples: &[
         ("fork --host ssh://me@server shop", "Try something on the present data"),

@@ -171,3 +171,13 @@ fn installers_find_the_versions_of_docker_and_compose() {
         assert!(said.starts_with(start), "{line}: {said}");
     }
 }
+
+#[test]
+fn a_failed_supervisor_leaves_nothing_in_the_callers_folder() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let mut supervisor = Command::new(super::isopod());
+    supervisor.args(["supervisor", "start", "missing"]).current_dir(&folder);
+
+    assert_eq!(supervisor.output().expect("isopod runs").status.code(), Some(1));
+    assert_eq!(folder.path().read_dir().expect("a listing").count(), 0);
+}

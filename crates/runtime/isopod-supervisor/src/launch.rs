@@ -14,7 +14,6 @@ use std::io::{self, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The timeout for a predecessor to exit.
@@ -63,7 +62,14 @@ pub(crate) fn main(args: &[OsString]) -> i32 {
         return usage();
     };
 
-    match supervise(mode, Path::new(directory)) {
+    // The log is in the working directory, which must not be the caller's.
+    if let Err(error) = std::env::set_current_dir(directory) {
+        // The exit code reports the failure even if this cannot be printed.
+        let _ = writeln!(io::stderr(), "cannot enter {}: {error}", directory.display());
+        return 1;
+    }
+
+    match supervise(mode) {
         Ok(()) => 0,
         Err(error) => {
             log_error("supervisor", &error.to_string());
@@ -82,7 +88,7 @@ fn usage() -> i32 {
     2
 }
 
-fn supervise(mode: Mode, directory: &Path) -> io::Result<()> {
+fn supervise(mode: Mode) -> io::Result<()> {
     // The engine passes descriptors as the standard streams, which `detach` then replaces.
     let listener = io::stdin().as_fd().try_clone_to_owned()?;
     let passed = match mode {
@@ -92,7 +98,6 @@ fn supervise(mode: Mode, directory: &Path) -> io::Result<()> {
     let mounts = receive_mounts(io::stderr().as_fd())?;
 
     detach()?;
-    rustix::process::chdir(directory)?;
     let _lock = lock()?;
 
     let config = read_config()?;
