@@ -1,10 +1,11 @@
 // Usage: screenshots [DIRECTORY [ROUTE...]]
 //
-// Without arguments, takes the README's screenshot. With a directory, saves each route there in
-// both themes and on a narrow screen.
+// Without arguments, takes the README's screenshot, in half an hour. With a directory, saves each
+// route there in both themes and on a narrow screen.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
+import { setTimeout } from "node:timers/promises";
 import type { Page } from "playwright-core";
 import { openEngineProxy, requestGallery } from "./gallery";
 import { isopod, launchBrowser, openPage, PLAN_FILE, startDashboard, visit } from "./harness";
@@ -16,6 +17,7 @@ const ROUTES = [
   "applications/engine/shop",
   "applications/engine/gallery",
   "applications/engine/gallery/releases",
+  "applications/engine/gallery/timeline",
   "applications/engine/gallery/variables",
   "overview",
   "deploy",
@@ -58,8 +60,16 @@ async function show(page: Page, route: string): Promise<void> {
   if (await page.locator(".chart").count()) await page.waitForTimeout(12_000);
 }
 
-/** Releases three commits of the gallery, of which the second fails. */
-async function releaseHistory(): Promise<void> {
+/** Visits the gallery about three times a second. A share of the visitors get an error. */
+async function visitGallery(seconds: number, failingShare: number): Promise<void> {
+  for (const end = Date.now() + seconds * 1000; Date.now() < end; ) {
+    await requestGallery("engine", Math.random() < failingShare ? "/cgi-bin/upload" : "/");
+    await setTimeout(Math.random() * 600);
+  }
+}
+
+/** Releases three commits of the gallery, of which the second fails, with visits after each. */
+async function releaseHistory(visitS: number): Promise<void> {
   const repository = new Repository("/run/gallery");
   const fixture = await readFile("test/fixture/gallery/compose.yaml", "utf8");
   const release = async (subject: string, version: string, file = fixture) => {
@@ -69,8 +79,11 @@ async function releaseHistory(): Promise<void> {
   };
   const broken = fixture.replace("exec httpd", "echo 'SMTP_HOST is not set'; exit 1 #");
   await release("Show photos by date", "1.4");
+  await visitGallery(visitS, 0);
   await assert.rejects(release("Share albums by mail", "1.5", broken));
+  await visitGallery(visitS, 0.3);
   await release("Start without a mail server", "1.5.1");
+  await visitGallery(visitS, 0);
 }
 
 async function shootRoute(page: Page, route: string, directory: string): Promise<void> {
@@ -90,18 +103,17 @@ async function shootRoute(page: Page, route: string, directory: string): Promise
 
 async function shootReadme(page: Page): Promise<void> {
   await page.setViewportSize({ width: 1200, height: 770 });
-  await show(page, "applications/engine/gallery/releases");
-  await page.locator("summary").first().click();
-  await page.locator("details pre").waitFor();
+  await show(page, "applications/engine/gallery/timeline");
+  await page.getByLabel("Period").selectOption("1");
+  await page.waitForTimeout(2000);
   await page.mouse.move(0, 0);
   await page.screenshot({ path: README_SCREENSHOT });
 }
 
 const [directory, ...chosenRoutes] = process.argv.slice(2);
 await openEngineProxy();
-await releaseHistory();
-for (let visits = 0; visits < 60; visits++) await requestGallery("engine", "/");
-await requestGallery("engine", "/cgi-bin/upload");
+// The timeline has one point for each minute.
+await releaseHistory(directory ? 10 : 600);
 
 const browser = await launchBrowser();
 const dashboard = startDashboard("--plan", PLAN_FILE);

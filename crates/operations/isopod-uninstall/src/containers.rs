@@ -169,3 +169,34 @@ fn kill(runtime: &Runtime) -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::installation::PodRecords;
+
+    #[test]
+    fn an_unreadable_runtime_is_not_an_idle_one() {
+        for name in ["runtime", "pods"] {
+            let root = tempfile::tempdir().unwrap();
+            let installation = Installation {
+                given_data_root: root.path().into(),
+                data_root: root.path().into(),
+                owns_data_root: true,
+                exec_root: Some(root.path().into()),
+                socket: None,
+                settings_directory: None,
+                default_stop_timeout_s: None,
+                is_default: false,
+                is_rootless: false,
+                clusters: Vec::new(),
+                pods: PodRecords::default(),
+            };
+            assert!(survey(&installation).unwrap().is_empty());
+
+            // Unlike a directory's mode, a loop of links stops root too.
+            std::os::unix::fs::symlink(name, root.path().join(name)).unwrap();
+            assert!(survey(&installation).is_err(), "{name}");
+        }
+    }
+}

@@ -347,6 +347,26 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn an_outage_is_no_missing_record() {
+        let (sender, methods) = std::sync::mpsc::channel();
+        let server = isopod_testkit::mock::serve_requests(move |request| {
+            sender.send(request.method).unwrap();
+            let empty = json!({"metadata": {"resourceVersion": "1"}, "items": []});
+            let status = if request.target.contains("shop--remains") { 500 } else { 200 };
+            (status, empty.to_string().into())
+        });
+        let config = isopod_kube_client::Config { server, ..Default::default() };
+        let client = Client::new(&config, "test").unwrap();
+        let project = Project { name: "shop".into(), ..Project::empty(&LoadOptions::default()) };
+        let (volumes, accepted) = (Volumes::DeleteAll, BTreeSet::new());
+        let removal = Removal { named: &[], is_dry_run: false, volumes, skips_trash: true, accepted };
+
+        let outcome = Box::pin(remove(&client, &project, &Query::in_namespace("a"), removal)).await;
+        assert!(super::super::is_outage(&outcome.unwrap_err()));
+        assert!(methods.try_iter().all(|method| method == "GET"));
+    }
+
     #[test]
     fn only_what_compose_would_delete_is_deleted() {
         let node = |text: &str| parse_yaml(text, "test").unwrap().remove(0);
