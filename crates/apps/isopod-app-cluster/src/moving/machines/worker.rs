@@ -201,14 +201,16 @@ impl Worker {
         engine_side::remove_containers(&self.engine, &self.record.side.containers).await?;
         let notes: Vec<String> = self.insist(&Order::Commit)?;
         self.record.progress.notes.extend(notes);
-        for name in &self.record.heartbeats {
+        // An abandoned target has not taken the pings over, and the project may start here again.
+        let is_abandoned = self.is_abandoned();
+        for name in self.record.heartbeats.iter().filter(|_| !is_abandoned) {
             if let Err(error) = safeguards::remove_heartbeat(name) {
                 let note =
                     format!("The old machine still pings {name}, which hides an outage: {error:#}");
                 self.record.progress.notes.insert(note);
             }
         }
-        if self.is_abandoned() {
+        if is_abandoned {
             self.record.progress.failure = Some("the target was abandoned".to_owned());
         }
 
