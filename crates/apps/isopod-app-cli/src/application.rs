@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{Change, Request, Restart};
 use isopod_app_commands::{Backend, ensure_success};
 use isopod_app_server::waiting_text;
@@ -11,7 +11,7 @@ use isopod_client::Endpoint;
 use isopod_client::api::apps::{
     self, Application, Commit, Inventory, Lock, Lookup, Loss, Operation, Options, Place, Submission,
 };
-use isopod_compose::Node;
+use isopod_compose::{Node, Service};
 use isopod_compose_executor::{Model, containers, data, routes};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
@@ -78,12 +78,32 @@ pub(super) async fn is_guarded(session: &Session, name: &str) -> Result<bool> {
     Ok(record.is_some_and(|it| it.is_guarded() && it.place == Place::Engine))
 }
 
-/// Fails if a server's application may start no container, as while its data is half replaced.
-pub(super) async fn check_startable(session: &Session, name: &str) -> Result<()> {
+/// Fails if this client may not start `services` of a server's application: its data is half replaced,
+/// or one of them has data and is in no release. `advice` ends that message. Returns the record.
+pub(super) async fn check_startable(
+    session: &Session,
+    name: &str,
+    services: &[&Service],
+    advice: &str,
+) -> Result<Application> {
     let flags = Parsed::default();
     let site = site::Site::new(site::Router::to_engine(session, &flags)?, &flags, name);
     let request = Request { is_dry_run: true, ..site.request(Change::Restart(Restart::default())) };
-    ensure_success(site.backend.change(request, &mut |_| {}).await?).map(drop)
+    ensure_success(site.backend.change(request, &mut |_| {}).await?)?;
+
+    let record = current_record(session, name).await?.unwrap_or_default();
+    if let Some(current) = record.current_release() {
+        // A renamed database would start beside its predecessor, on the same data.
+        for service in services {
+            ensure!(
+                current.services.contains_key(&service.name) || service.items("volumes").is_empty(),
+                "release {} has no service {}: {advice}",
+                current.number,
+                service.name
+            );
+        }
+    }
+    Ok(record)
 }
 
 /// Returns the place of an application, or `None` if the engine keeps no records.

@@ -165,19 +165,17 @@ async fn check_on_server(
     name: &str,
     options: &UpOptions,
 ) -> Result<()> {
-    application::check_startable(session, &project.name).await?;
+    let mut dependencies = ordered(project, &options.services, options.no_deps);
+    dependencies.retain(|service| service.name != name);
+    let advice = "deploy it first, or add --no-deps";
+    let record =
+        application::check_startable(session, &project.name, &dependencies, advice).await?;
 
-    let record = application::current_record(session, &project.name).await?.unwrap_or_default();
     let Some(current) = record.current_release() else { return Ok(()) };
-    // A renamed database would start beside its predecessor, on the same data.
-    for dependency in ordered(project, &options.services, options.no_deps) {
+    for service in current.services.keys() {
         ensure!(
-            dependency.name == name
-                || current.services.contains_key(&dependency.name)
-                || dependency.items("volumes").is_empty(),
-            "release {} has no service {}: deploy it first, or add --no-deps",
-            current.number,
-            dependency.name
+            !options.remove_orphans || project.service(service).is_some(),
+            "--remove-orphans would remove {service} outside a release: use `up` for that"
         );
     }
     Ok(())

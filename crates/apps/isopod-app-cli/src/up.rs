@@ -191,6 +191,11 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if is_scaled_by_server {
         return site.change(site.request(change)).await.map(|_| 0);
     }
+    if application::is_guarded(&session, &project.name).await? {
+        let services = to_run(&project, &options);
+        application::check_startable(&session, &project.name, &services, "use `up --scale`")
+            .await?;
+    }
 
     let console = Console::new(&flags);
     let executor = console.executor(&session, &project, &flags)?;

@@ -73,6 +73,8 @@ fails '--accept stop:shop' remote compose create
 fails 'outside a release' remote watch
 sed -i 's/^  store:/  tool: {image: postgres, depends_on: [third]}\n  third:/' compose.yaml
 fails 'has no service third' remote compose run --rm -T tool true
+fails 'has no service third' remote compose scale third=1
+fails 'would remove store' remote compose run --rm -T --no-deps --remove-orphans tool true
 git checkout -q compose.yaml
 is "$running" remote ps -q --filter name=shop-store
 
