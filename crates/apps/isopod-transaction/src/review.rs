@@ -11,10 +11,11 @@ use isopod_app::{Application, Commit, Loss, LossClass, Release};
 /// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
 const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 const UPLOAD_DIRECTORIES: [&str; 3] = ["attachments", "upload", "uploads"];
-/// Directories whose files a program or a package manager makes again.
-const SCRATCH_DIRECTORIES: [&str; 11] = [
+/// Directories and files that a program or a package manager makes again.
+const SCRATCH_NAMES: [&str; 12] = [
     "__pycache__",
     "cache",
+    "celerybeat-schedule.db",
     "etc",
     "node_modules",
     "postfix",
@@ -239,7 +240,7 @@ pub fn competing_replicas<'a>(
 pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
     let is_scratch = |path: &Path| {
         let mut names = path.iter().filter_map(OsStr::to_str);
-        names.any(|name| name.starts_with('.') || SCRATCH_DIRECTORIES.contains(&name))
+        names.any(|name| name.starts_with('.') || SCRATCH_NAMES.contains(&name))
     };
     let has_name = |path: &Path, names: &[&str]| names.iter().any(|name| path.ends_with(name));
     let parents = BTreeSet::from_iter(added.iter().filter_map(|path| path.parent()));
@@ -385,7 +386,7 @@ fn older_commit(application: &Application, proposal: &Proposal) -> Option<Loss> 
     let current = application.current_release()?;
     let running = current.commit.as_ref()?;
     let lacks_it = if proposal.ancestors.is_empty() {
-        // A shallow clone, an archive or a push. The order of the releases is all that is known.
+        // A shallow clone or an archive. The order of the releases is all that is known.
         let first_release = |commit: &Commit| {
             let has_it = |it: &Release| it.commit.as_ref().is_some_and(|it| it.id == commit.id);
             application.releases.iter().position(has_it)
@@ -593,6 +594,7 @@ mod tests {
             ("/pg/PG_VERSION /pg/base/1/PG_VERSION", "/pg"),
             ("/www/uploads /www/uploads/2027 /www/uploads/.htaccess", ""),
             ("/tmp/a.db /var/cache/a.db /root/.pki/cert9.db /etc/aliases.db", ""),
+            ("/app/celerybeat-schedule.db", ""),
         ] {
             let data = data_among(&Vec::from_iter(added.split(' ').map(PathBuf::from)));
             let data = Vec::from_iter(data.iter().filter_map(|path| path.to_str()));
