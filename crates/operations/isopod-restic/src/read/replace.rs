@@ -194,7 +194,8 @@ fn link_tree(from: &Path, to: &Path) -> io::Result<()> {
             match fs::hard_link(&from, &to) {
                 // Some network file systems have no hard links.
                 Err(error) if metadata.is_file() && error.kind() != ErrorKind::AlreadyExists => {
-                    fs::copy(from, to)?;
+                    fs::copy(from, &to)?;
+                    chown(&to, Some(metadata.uid()), Some(metadata.gid()))?;
                 }
                 linked => linked?,
             }
