@@ -105,6 +105,7 @@ export function releaseTests(): void {
           "--project-name=memos",
           `--cluster=${place === "cluster"}`,
           "--volumes",
+          "--accept=stop",
         );
         await rm(DIRECTORY, { recursive: true, force: true });
       }

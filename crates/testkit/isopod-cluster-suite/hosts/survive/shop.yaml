@@ -23,5 +23,5 @@ services:
     build: !reset null
     # By default Redis answers up to a second before it syncs.
     command: [redis-server, --protected-mode, "no", --dir, /var/lib/redis, --appendonly, "yes", --appendfsync, always, --hz, "1"]
-    ports: ["6379:6379"]
+    ports: ["0.0.0.0:6379:6379"]
     healthcheck: *rarely
