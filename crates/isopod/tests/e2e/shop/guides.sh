@@ -232,7 +232,9 @@ tutorial() {
 
 deploy_first_release() {
     laptop sed -i "s/^DOMAIN=.*/DOMAIN=$domain/" .env
-    follow 'database/Describe the database' 'database/Store the password' deploy/Deploy
+    # The colleague, the CI and the nodes need the login for the image of `add_notes`.
+    follow --replace 'isopod up ' "isopod up --accept expose:$internet:5000/notes " \
+        'database/Describe the database' 'database/Store the password' deploy/Deploy
     laptop curl -fsS -X PUT -d first "https://$domain/orders/1"
     note=$(read_note)
 }
