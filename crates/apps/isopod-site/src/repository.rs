@@ -6,8 +6,6 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::mpsc::RecvTimeoutError;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 use isopod_restic::{Error, Repository};
@@ -16,8 +14,6 @@ use serde::{Deserialize, Serialize};
 use crate::calls::{self, Call};
 use crate::record::Access;
 use crate::{CONFIG_DIRECTORY, backup_files, own_command, store};
-
-const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The access to a repository that a test requires.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -58,20 +54,9 @@ pub(crate) fn test(access: &Access, need: Need) -> Result<()> {
     calls::exchange(command(calls::PART, access)?, &call)
 }
 
-/// Runs the test in the process that [`test`] has started, whose exit ends a test that hangs.
+/// Runs the test in the process that [`test`] has started. It has no limit on the total time: the
+/// storage's client gives up on a silent server.
 pub(crate) fn test_here(access: Access, need: Need) -> Result<()> {
-    let location = access.location()?;
-    let (sender, result) = std::sync::mpsc::channel();
-    // Sending fails only after the timeout, which has been reported by then.
-    std::thread::spawn(move || sender.send(open(&access, need)).ok());
-    match result.recv_timeout(TEST_TIMEOUT) {
-        Ok(outcome) => outcome,
-        Err(RecvTimeoutError::Timeout) => bail!("{location} does not answer"),
-        Err(RecvTimeoutError::Disconnected) => bail!("the test of {location} has crashed"),
-    }
-}
-
-fn open(access: &Access, need: Need) -> Result<()> {
     let location = access.location()?;
     let repository = match Repository::open(&location, &access.password) {
         Err(Error::Missing(_)) if need == Need::Create => {
