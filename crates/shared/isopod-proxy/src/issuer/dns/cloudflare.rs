@@ -60,13 +60,15 @@ impl Cloudflare {
         }
         let zones: Vec<Item> =
             self.call("GET", &format!("/zones?name={zone}&per_page=50"), None)?;
-        let found = zones.into_iter().find(|item| item.name == zone);
+        // The API returns the name of an internationalized zone in Unicode.
+        let is_decoded = |name: &str| zone.contains("xn--") && !name.is_ascii();
+        let found = zones.into_iter().find(|item| item.name == zone || is_decoded(&item.name));
         Ok(found.ok_or_else(|| format!("the token sees no zone {zone}"))?.id)
     }
 
     /// Returns the records at the path `records` that have this name and value.
     fn find(&self, records: &str, record: &Record) -> Result<Vec<Item>, Cause> {
-        let query = format!("{records}?type=TXT&name={}&per_page=5000", record.name);
+        let query = format!("{records}?type=TXT&name.exact={}&per_page=5000", record.name);
         let mut items: Vec<Item> = self.call("GET", &query, None)?;
         items.retain(|it| it.name == record.name && it.content.trim_matches('"') == record.value);
         Ok(items)

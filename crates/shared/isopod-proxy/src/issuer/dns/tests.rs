@@ -45,7 +45,8 @@ fn cloudflare_changes_only_our_record() {
         200,
         r#"{"result":[{"id":"z","name":"example.com"}]}"#,
     );
-    const LIST: &str = "GET /zones/z/dns_records?type=TXT&name=_acme-challenge.a.example.com&";
+    const LIST: &str =
+        "GET /zones/z/dns_records?type=TXT&name.exact=_acme-challenge.a.example.com&";
     const BOTH: &str = r#"{"result":[{"id":"1","name":"_acme-challenge.a.example.com","content":"other"},
         {"id":"2","name":"_acme-challenge.a.example.com","content":"\"v\""}]}"#;
     let settings = "provider=cloudflare\ntoken=s3cret";
@@ -67,6 +68,21 @@ fn cloudflare_changes_only_our_record() {
     assert!(error.ends_with("403: bad token ***"), "{error}");
     let error = play(settings, &[("GET /zones?", "", 200, r#"{"result":[]}"#)]).unwrap_err();
     assert_eq!(error, "the token sees no zone example.com");
+}
+
+#[test]
+fn cloudflare_finds_a_zone_that_it_names_in_unicode() {
+    let url = isopod_testkit::mock::serve_requests(|request| {
+        let zones = r#"{"result":[{"id":"z","name":"bücher.test"}]}"#;
+        let body = if request.target.starts_with("/zones?") { zones } else { r#"{"result":[]}"# };
+        (200, body.into())
+    });
+    let settings = format!("provider=cloudflare\ntoken=s3cret\nendpoint={url}");
+    for (zone, is_found) in [("xn--bcher-kva.test", true), ("other.test", false)] {
+        let provider = DnsProvider::parse(zone, &settings).unwrap();
+        let result = provider.api.change(zone, &Record::new(zone, "v".into()), Change::Remove);
+        assert_eq!(result.is_ok(), is_found, "{zone}: {result:?}");
+    }
 }
 
 #[test]
