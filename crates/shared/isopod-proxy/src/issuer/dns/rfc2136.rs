@@ -132,7 +132,8 @@ fn update(zone: &str, record: &Record, change: Change) -> Vec<u8> {
     message
 }
 
-/// Sends a message, and returns the header of the answer.
+/// Sends a message, and returns the header of the answer. After SERVFAIL or NOTIMP another server
+/// may do better, so those count as no answer (section 4.5 of RFC 2136).
 fn exchange(address: SocketAddr, message: &[u8]) -> Result<[u8; 12], Cause> {
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
@@ -144,7 +145,11 @@ fn exchange(address: SocketAddr, message: &[u8]) -> Result<[u8; 12], Cause> {
     let mut header = [0; 12];
     stream.read_exact(&mut [0; 2])?;
     stream.read_exact(&mut header)?;
-    Ok(header)
+    match header[3] & 0xf {
+        2 => Err("SERVFAIL: the server could not make the change; see its log".into()),
+        4 => Err("NOTIMP: the server takes no dynamic updates".into()),
+        _ => Ok(header),
+    }
 }
 
 fn put_record(message: &mut Vec<u8>, name: &str, kind: u16, class: u16, ttl_s: u32, data: &[u8]) {

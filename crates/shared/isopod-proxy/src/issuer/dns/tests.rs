@@ -1,6 +1,6 @@
 //! The providers' settings, and their requests to servers that follow a script.
 
-use std::io::{BufReader, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use super::*;
@@ -180,6 +180,30 @@ fn route53_keeps_the_other_values_of_a_name() {
         (CHANGE, "<Action>DELETE</Action>", 200, ""),
     ];
     assert_eq!(play("provider=route53\naccess_key=a\nsecret_key=b", script), Ok(()));
+}
+
+#[test]
+fn an_update_is_repeated_after_servfail() {
+    const SERVFAIL: u8 = 2;
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for code in [SERVFAIL, 0] {
+            let mut stream = listener.accept().unwrap().0;
+            let mut length = [0; 2];
+            stream.read_exact(&mut length).unwrap();
+            let mut message = vec![0_u8; u16::from_be_bytes(length).into()];
+            stream.read_exact(&mut message).unwrap();
+
+            message[3] = code;
+            stream.write_all(&[&length[..], &message[..]].concat()).unwrap();
+        }
+    });
+
+    let settings = format!("provider=rfc2136\nserver={server}\nkey_name=k\nsecret=AAAA");
+    let provider = DnsProvider::parse("example.com", &settings).unwrap();
+    let record = Record::new("example.com", "v".into());
+    provider.api.change(&provider.zone, &record, Change::Add).unwrap();
 }
 
 #[test]
