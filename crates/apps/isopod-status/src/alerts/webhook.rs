@@ -16,6 +16,11 @@ use super::ledger::{Alert, Change, FORMAT};
 
 /// Discord refuses more than 2,000 characters, and ntfy makes a file of more than 4,096 bytes.
 const CHAT_CHARACTERS_MAX: usize = 1000;
+/// Discord may block a client that does not name itself in this form.
+const DISCORD_USER_AGENT: &str =
+    concat!("DiscordBot (", env!("CARGO_PKG_REPOSITORY"), ", ", env!("CARGO_PKG_VERSION"), ")");
+/// Discord and Mattermost take Slack's format too, and notify a whole channel for these words.
+const MENTIONS: [&str; 4] = ["all", "channel", "everyone", "here"];
 const REDIRECTS_MAX: usize = 5;
 /// A round waits only for a short `Retry-After`. The next round deals with any other failure.
 const RETRY: RetryPolicy =
@@ -48,16 +53,13 @@ impl Format {
     fn of(url: &Url) -> Self {
         let path = url.target().split('?').next().unwrap_or_default();
         let host = url.host().to_lowercase();
-        let is_discord = ["discord.com", "discordapp.com"]
-            .iter()
-            .any(|domain| host == *domain || host.ends_with(&format!(".{domain}")));
 
         match host.as_str() {
             // The webhooks of Slack's workflows have other paths, and take any fields.
             "hooks.slack.com" if path.starts_with("/services/") => Self::Slack,
             "ntfy.sh" => Self::Ntfy,
-            _ if is_discord && path.ends_with("/slack") => Self::Slack,
-            _ if is_discord => Self::Discord,
+            _ if is_discord(url) && path.ends_with("/slack") => Self::Slack,
+            _ if is_discord(url) => Self::Discord,
             _ => Self::Json,
         }
     }
@@ -138,7 +140,10 @@ impl Webhook {
             }
             _ => self.url.clone(),
         };
-        let request = Request::to(Method::POST, url);
+        let mut request = Request::to(Method::POST, url);
+        if is_discord(&self.url) {
+            request = request.header("user-agent", DISCORD_USER_AGENT)?;
+        }
         let short = ellipsis(line, CHAT_CHARACTERS_MAX);
 
         let body = match self.format {
@@ -155,6 +160,10 @@ impl Webhook {
             }
             Format::Slack => {
                 let text = short.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+                // A space of no width breaks a mention.
+                let text = MENTIONS.iter().fold(text, |text, word| {
+                    text.replace(&format!("@{word}"), &format!("@\u{200b}{word}"))
+                });
                 serde_json::to_vec(&json!({"text": text, "mrkdwn": false}))?
             }
             Format::Discord => {
@@ -248,6 +257,13 @@ impl Webhook {
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         secrets.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
     }
+}
+
+fn is_discord(url: &Url) -> bool {
+    let host = url.host().to_lowercase();
+    ["discord.com", "discordapp.com"]
+        .iter()
+        .any(|domain| host == *domain || host.ends_with(&format!(".{domain}")))
 }
 
 async fn send_patiently(client: &Client, request: &Request) -> Result<Response, RequestError> {
@@ -355,6 +371,8 @@ pub(super) mod tests {
 
         let slack = only(Format::Slack, "<!channel> & co").json();
         assert_eq!(slack["text"], "Problem on a: disk: &lt;!channel&gt; &amp; co");
+        let slack = only(Format::Slack, "@everyone a@sha256").json();
+        assert_eq!(slack["text"], "Problem on a: disk: @\u{200b}everyone a@sha256");
 
         let discord = only(Format::Discord, &"@everyone ".repeat(500));
         assert!(discord.head.contains("wait=true "), "{discord:?}");
