@@ -358,7 +358,7 @@ impl Storage for S3 {
 
         let outcome = self.lock_table(workspace, info);
         if self.use_lockfile && !matches!(outcome, Ok(None)) {
-            self.delete_object(&self.lock_key(workspace))?;
+            self.unlock_file(workspace, info)?;
         }
         outcome
     }
