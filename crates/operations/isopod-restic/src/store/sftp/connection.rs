@@ -279,10 +279,13 @@ impl Connection {
     }
 
     pub(super) fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
-        let Some(entries) = optional(self.run(self.read_directory(directory)))? else {
-            return Ok(Vec::new());
-        };
+        let entries = optional(self.run(self.read_directory(directory)))?;
+        self.collect_files(directory, entries.unwrap_or_default())
+    }
 
+    /// Returns the files among a directory's entries, and those below them. A directory that was
+    /// just listed must exist, or its packs would pass for lost.
+    fn collect_files(&self, directory: &str, entries: Vec<File>) -> io::Result<Vec<(String, u64)>> {
         let mut files = Vec::new();
         let mut directories = Vec::new();
         for entry in entries {
@@ -295,7 +298,13 @@ impl Connection {
         }
         lock(&self.pack_directories).extend(directories.iter().cloned());
 
-        files.extend(parallel::map_on(STREAMS, &directories, |path| self.list(path))?.concat());
+        let below = parallel::map_on(STREAMS, &directories, |path| {
+            let missing =
+                || io::Error::other(format!("the server lists {path}, but does not find it"));
+            let entries = optional(self.run(self.read_directory(path)))?.ok_or_else(missing)?;
+            self.collect_files(path, entries)
+        })?;
+        files.extend(below.concat());
         Ok(files)
     }
 
