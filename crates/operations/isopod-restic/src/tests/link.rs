@@ -11,6 +11,7 @@ use std::time::Duration;
 use isopod_aws::{Arguments, Aws, Bucket};
 use isopod_http::RetryPolicy;
 use isopod_testkit::link::{FaultyLink, LOOPBACK, for_seeds};
+use isopod_testkit::{peer, skip};
 use rustic_core::FileType;
 
 use super::rest::Server;
@@ -20,7 +21,6 @@ use crate::store::{Rest, S3, Sftp, Store, TEMPORARY_MARK};
 use crate::{Access, Repository, Result};
 
 const WAIT: Duration = Duration::from_millis(1);
-const PROTOCOLS: [Protocol; 3] = [Protocol::Rest, Protocol::S3, Protocol::Sftp];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Protocol {
@@ -84,6 +84,15 @@ fn sftp_server(directory: &Path) -> SocketAddr {
 }
 
 impl Protocol {
+    /// Returns those that this machine has the programs for.
+    fn available() -> Vec<Self> {
+        if peer("socat").is_some() && Path::new(SFTP_SERVER).exists() {
+            return vec![Self::Rest, Self::S3, Self::Sftp];
+        }
+        skip("SFTP behind a link", "needs socat and OpenSSH's sftp-server");
+        vec![Self::Rest, Self::S3]
+    }
+
     fn serve(self, fixture: &Fixture) -> SocketAddr {
         match self {
             Self::Rest | Self::S3 => Server::listen(false),
@@ -127,7 +136,7 @@ fn live(protocol: Protocol, seed: u64) -> Result<FaultyLink> {
 }
 
 fn run(seeds: Range<u64>) {
-    for protocol in PROTOCOLS {
+    for protocol in Protocol::available() {
         for_seeds(seeds.clone(), |seed| {
             live(protocol, seed).unwrap_or_else(|error| panic!("{protocol:?}: {error:?}"))
         });
@@ -164,7 +173,7 @@ mod long {
     #[test]
     fn a_backup_crosses_a_slow_link() {
         std::thread::scope(|scope| {
-            for protocol in PROTOCOLS {
+            for protocol in Protocol::available() {
                 scope.spawn(move || {
                     back_up_slowly(protocol)
                         .unwrap_or_else(|error| panic!("{protocol:?}: {error:?}"));
