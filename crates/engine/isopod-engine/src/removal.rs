@@ -219,6 +219,7 @@ impl ContainerRemover {
     }
 }
 
-fn is_id(name: &str) -> bool {
+/// Returns whether a name has the form of a full ID.
+pub(crate) fn is_id(name: &str) -> bool {
     name.len() == isopod_base::id::FULL_LENGTH && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

@@ -10,11 +10,12 @@ use crate::events::EventService;
 use crate::filters::{check_filters, is_false, is_true};
 use crate::images::ImageService;
 use crate::logs::LogService;
-use crate::removal::ContainerRemover;
+use crate::removal::{ContainerRemover, is_id};
 use crate::tasks::{StartedBy, TaskService};
 use crate::trace::traced;
 use crate::volumes::VolumeService;
 use crate::{Config, EventType, Filters, ManagedPlugin, Status};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -179,6 +180,7 @@ impl PluginService {
     pub(crate) async fn recover(&self) {
         let root = self.config.data_root.join("plugins");
         let mut orphans = names_in(&root);
+        orphans.retain(|name| is_own_directory(&root, name));
         for container in self.containers.plugins() {
             orphans.retain(|name| *name != container.id);
             if let Err(error) = self.recover_plugin(&container).await {
@@ -323,4 +325,38 @@ pub(super) fn check_disabled(plugin: &ManagedPlugin) -> Result<()> {
         return Err(Error::conflict(format_args!("plugin {name} is enabled: disable it first")));
     }
     Ok(())
+}
+
+/// Returns whether this engine has made an entry of `DATA-ROOT/plugins`. A data root that dockerd
+/// has used holds its plugins there, and some plugins keep their state in that directory.
+fn is_own_directory(root: &Path, name: &str) -> bool {
+    let is_own_entry = |entry: &String| entry.starts_with("rootfs-") || entry == PROPAGATED;
+    match name.strip_prefix(".new-") {
+        Some(id) => is_id(id),
+        None => is_id(name) && names_in(&root.join(name)).iter().all(is_own_entry),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_removes_only_directories_that_it_has_made() {
+        let root = tempfile::tempdir().expect("directory");
+        let [own, dockers] = ["a", "b"].map(|digit| digit.repeat(64));
+        let stage = format!(".new-{own}");
+
+        for (name, entry, expected) in [
+            (own.as_str(), "rootfs-0123456789ab", true),
+            (own.as_str(), PROPAGATED, true),
+            (stage.as_str(), "rootfs", true),
+            (dockers.as_str(), "config.json", false),
+            (dockers.as_str(), PROPAGATED, false),
+            ("storage", "blobs", false),
+        ] {
+            std::fs::create_dir_all(root.path().join(name).join(entry)).expect("writable");
+            assert_eq!(is_own_directory(root.path(), name), expected, "{name}/{entry}");
+        }
+    }
 }
