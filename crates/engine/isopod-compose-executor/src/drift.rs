@@ -134,9 +134,17 @@ fn network_differs(network: &NetworkInspect, request: &NetworkCreateRequest) -> 
 }
 
 fn volume_differs(volume: &Volume, request: &VolumeCreateRequest) -> bool {
-    (!request.driver.is_empty() && volume.driver != request.driver)
+    (!request.driver.is_empty() && plugin_name(&volume.driver) != plugin_name(&request.driver))
         || volume.options != request.driver_opts
         || user_labels(&volume.labels) != user_labels(&request.labels)
+}
+
+/// Returns a driver's name without the default registry and tag. The engine reports a managed
+/// plugin's name with its tag, however the file has spelled it.
+fn plugin_name(driver: &str) -> &str {
+    let name = driver.strip_suffix(":latest").unwrap_or(driver);
+    let name = name.strip_prefix("docker.io/").unwrap_or(name);
+    name.strip_prefix("library/").unwrap_or(name)
 }
 
 fn user_labels(labels: &BTreeMap<String, String>) -> Vec<(&String, &String)> {
@@ -235,6 +243,21 @@ async fn stale_reason(
 mod tests {
     use super::*;
     use crate::{ProjectLookup, find_project};
+
+    #[test]
+    fn another_spelling_of_a_plugin_does_not_change_its_volume() {
+        let volume = Volume { driver: "vieux/sshfs:latest".to_owned(), ..Volume::default() };
+        for (driver, expected) in [
+            ("vieux/sshfs", false),
+            ("docker.io/vieux/sshfs:latest", false),
+            ("vieux/sshfs:next", true),
+            ("local", true),
+        ] {
+            let request =
+                VolumeCreateRequest { driver: driver.to_owned(), ..VolumeCreateRequest::default() };
+            assert_eq!(volume_differs(&volume, &request), expected, "{driver}");
+        }
+    }
 
     #[test]
     fn a_container_of_an_inactive_profile_holds_its_volume() {
