@@ -111,7 +111,10 @@ impl Sandbox {
     pub(super) fn release(&self) -> Result<()> {
         let release = || {
             let shared = self.shared();
+            let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
             while is_mount_point(CWD, &shared) {
+                // Below a shared bind of the host's directory, unmounting would reach the original too.
+                rustix::mount::mount_change(&shared, private)?;
                 rustix::mount::unmount(&shared, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
             }
             // This fails rather than delete a volume's files.
