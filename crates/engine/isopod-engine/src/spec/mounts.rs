@@ -109,7 +109,10 @@ pub(crate) fn root_propagation(record: &Record) -> Option<String> {
     let has = |kinds: [&str; 2]| {
         record.mounts.iter().any(|mount| kinds.contains(&mount.propagation.as_str()))
     };
-    if record.plugin.is_some() || has(["shared", "rshared"]) {
+    // As in dockerd, a plugin's mounts reach the host only if it has a `propagatedMount`.
+    let propagates =
+        record.plugin.as_ref().is_some_and(|it| !it.config.propagated_mount.is_empty());
+    if propagates || has(["shared", "rshared"]) {
         Some("shared".into())
     } else if has(["slave", "rslave"]) {
         Some("rslave".into())
