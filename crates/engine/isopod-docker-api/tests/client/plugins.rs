@@ -67,6 +67,7 @@ fn check_commands(client: &'static str) {
 
     // Its container is out of every client's reach.
     it.check("docker ps -aq | wc -l", "0");
+    it.check("docker network inspect -f 'members: {{len .Containers}}' none", "members: 0");
     it.refused("docker exec $(client plugin ls -q) true", 1, "No such container");
 
     let status = "docker volume inspect -f '{{.Driver}} {{.Status.Word}} {{.Status.Version}}' data";

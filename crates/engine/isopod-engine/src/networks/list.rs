@@ -50,7 +50,7 @@ impl NetworkService {
         let positions: HashMap<String, usize> = ids.zip(0..).collect();
 
         let mut add = |record: &Record| {
-            if !record.state.status.is_alive() {
+            if !record.state.status.is_alive() || record.plugin.is_some() {
                 return;
             }
             let by_mode = match record.host.network_mode {
