@@ -4,7 +4,7 @@ use super::sandbox::PROPAGATED;
 use super::{Capability, Plugin, Plugins, START_POLL, START_TIMEOUT, Sandbox, local_name};
 use crate::background::{blocking, cleanup};
 use crate::container_store::{Container, ContainerStore, Record};
-use crate::directory::{names_in, remove_tree};
+use crate::directory::{make_directory, names_in, remove_tree};
 use crate::error::{Error, Result};
 use crate::events::EventService;
 use crate::filters::{check_filters, is_false, is_true};
@@ -193,6 +193,9 @@ impl PluginService {
     async fn recover_plugin(&self, container: &Arc<Container>) -> Result<()> {
         let (_, plugin) = self.find(&container.id)?;
         let sandbox = self.sandbox(&plugin);
+        // An older engine removes the container's directory, since it reads no record of it.
+        make_directory(&self.config.data_dir(&container.id), 0o710)?;
+
         let state = container.record().state;
         if state.status.is_alive() && !plugin.enabled {
             self.stop(container, plugin).await?;
