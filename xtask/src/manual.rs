@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 const GUIDE_WORDS: usize = 800;
 
 /// The whole manual has at most this many words, apart from the commands' help.
-const MANUAL_WORDS: usize = 62_000;
+const MANUAL_WORDS: usize = 60_000;
 
 /// The text of each Markdown file, by its path from the root.
 type Pages = BTreeMap<PathBuf, String>;
