@@ -232,6 +232,7 @@ impl<'a> Past<'a> {
             let mask = Mask::new(variables.own.iter().chain(released.iter().flatten()));
             let services = services_of(record);
             let regex = pattern.and_then(|pattern| pattern.for_unmasked_lines(&mask));
+            let regex = regex.as_deref();
             let (text, gaps) =
                 isopod_app_cluster::read_logs(&found.deployed, &services, period, regex).await?;
             return Ok(Logs { record, lines: Lines::Text(text), mask, gaps });

@@ -91,6 +91,21 @@ impl Required {
             Self::Any(parts) => parts.iter().any(|part| part.is_met(may_have)),
         }
     }
+
+    /// Returns usable texts of which every match has one. Of several choices it takes the longest.
+    pub(crate) fn alternatives(&self, is_usable: &dyn Fn(&[u8]) -> bool) -> Option<Vec<&[u8]>> {
+        match self {
+            Self::Text(text) => (!text.is_empty() && is_usable(text)).then(|| vec![&text[..]]),
+            Self::All(parts) => {
+                let choices = parts.iter().filter_map(|part| part.alternatives(is_usable));
+                choices.max_by_key(|texts| texts.iter().map(|text| text.len()).min())
+            }
+            Self::Any(parts) => {
+                let branches = parts.iter().map(|part| part.alternatives(is_usable));
+                Some(branches.collect::<Option<Vec<_>>>()?.concat())
+            }
+        }
+    }
 }
 
 /// Returns the bytes of a literal, or of a class that is only an ASCII letter in both cases.

@@ -101,11 +101,24 @@ impl Pattern {
         Ok(Self::new(regex, if ignores_case { "(?i)" } else { "" }, needs_single_lines))
     }
 
-    /// Returns a regular expression that selects the same lines before they are masked, if there is one.
-    /// A node has no masks, and sends only those lines.
+    /// Returns a regular expression that selects at least the lines that match once they are masked, if
+    /// there is one. A node has no masks, and sends only those lines.
+    ///
+    /// The pattern itself will not do. `s3c|stored KEY` would find a line only if the value has `s3c`.
     #[must_use]
-    pub fn for_unmasked_lines(&self, mask: &Mask) -> Option<&str> {
-        (!mask.may_produce(self.regex.as_str().as_bytes())).then_some(&self.source)
+    pub fn for_unmasked_lines(&self, mask: &Mask) -> Option<String> {
+        // Only a mask without values cannot produce the empty text.
+        if !mask.may_produce(b"") {
+            return Some(self.source.clone());
+        }
+
+        let escape = |byte: &u8| match byte.is_ascii_alphanumeric() {
+            true => char::from(*byte).to_string(),
+            false => format!("\\x{byte:02x}"),
+        };
+        let texts = self.required.alternatives(&|text| !mask.may_produce(text))?;
+        let branches = texts.into_iter().map(|text| String::from_iter(text.iter().map(escape)));
+        Some(format!("(?i-u){}", Vec::from_iter(branches).join("|")))
     }
 
     fn new(regex: Regex, flags: &str, needs_single_lines: bool) -> Self {

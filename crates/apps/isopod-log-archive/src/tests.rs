@@ -203,6 +203,31 @@ fn thirty_days_are_kept_although_the_clock_jumps() {
     assert_eq!(fixture.find(None)[0], "5");
 }
 
+fn mask_of(name: &str, value: &str) -> Mask {
+    Mask::new([(&name.to_owned(), &Variable { value: value.into(), ..Variable::default() })])
+}
+
+#[test]
+fn a_node_sends_each_line_that_matches_once_it_is_masked() {
+    let mask = mask_of("KEY", "s3cr3t");
+    let fixture = Fixture::new();
+    fixture.store("web", 0, "Log in with s3cr3t\nother");
+
+    for (pattern, expected) in [
+        // A right guess and a wrong one have the same answer.
+        ("s3c|stored KEY", 2),
+        ("s3x|stored KEY", 2),
+        ("with (s3c|.stored)", 1),
+        ("with (s3x|.stored)", 1),
+        ("Log in|absent", 1),
+        ("absent", 0),
+    ] {
+        let for_node = Pattern::regex(pattern, false).unwrap().for_unmasked_lines(&mask);
+        let sent = fixture.find(for_node.map(|regex| Pattern::regex(&regex, false).unwrap()));
+        assert_eq!(sent.len(), expected, "{pattern}");
+    }
+}
+
 #[test]
 fn a_secret_is_neither_stored_nor_found() {
     let variables = [
