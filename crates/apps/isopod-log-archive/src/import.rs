@@ -1,4 +1,4 @@
-//! The copy of an archive to another machine. A part is a segment's day as an `i64` LE, and its bytes.
+//! The copy of an archive to another machine. A part is [`MAGIC`], a segment's day as an `i64` LE, and its bytes.
 
 use std::collections::HashSet;
 use std::io;
@@ -9,6 +9,8 @@ use crate::archive::read_if_present;
 use crate::block::{Head, Stored};
 use crate::{Archive, Query, Source, frames};
 
+/// The start of a part. A node of isopod 0.3 answers each request for one with all its lines as text.
+const MAGIC: &[u8] = b"isopod-segment 1\n";
 /// The parts after which the budget is applied. The target's disk may be smaller than the source's.
 const PARTS_PER_TIDY: usize = 16;
 
@@ -26,7 +28,9 @@ impl Archive {
     /// Fails if a directory cannot be read.
     pub fn export(&self, first: usize) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
         let segments = self.segments(&Query::default())?.into_iter().skip(first);
-        Ok(segments.map(|it| Ok([&it.day.to_le_bytes()[..], &read_if_present(&it.path)?].concat())))
+        Ok(segments.map(|it| {
+            Ok([MAGIC, &it.day.to_le_bytes()[..], &read_if_present(&it.path)?[..]].concat())
+        }))
     }
 
     /// Begins an import.
@@ -54,6 +58,9 @@ impl Import {
         part: &[u8],
         complete: impl Fn(&mut Source, Timestamp),
     ) -> io::Result<()> {
+        let part = part
+            .strip_prefix(MAGIC)
+            .ok_or_else(|| io::Error::other("another version of isopod has sent them"))?;
         let (day, bytes) = part.split_first_chunk().ok_or(io::ErrorKind::UnexpectedEof)?;
         for mut block in frames::decode(bytes).filter_map(Stored::decode) {
             if self.known.insert(identity(&block.head)) {

@@ -384,6 +384,7 @@ fn the_shares_of_nodes_add_up_and_a_copy_of_them_does_not() {
         node.store.append(&mut batch).unwrap();
     }
     nodes[0].store.import("shop", &gather()).unwrap();
+    assert!(transfer::Shares::default().add(&[2, 0, 0]).is_err(), "a later version is refused");
 
     let Timeline { domains, services, .. } = gather().timeline(Range::by_minute(0, 0));
     assert_eq!(domains[0].requests, [Some(2)]);

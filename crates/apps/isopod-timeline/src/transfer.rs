@@ -9,6 +9,8 @@ use isopod_log_archive::frames::{put_field, take_field};
 
 use crate::{Excerpt, Range, Store, name_on_cluster};
 
+/// The first byte of a node's answer, and of the first part of a move's stream.
+const VERSION: u8 = 1;
 /// The bound of a part of a move's stream, which is a whole timeline or a segment of logs.
 const PART_BYTES_MAX: u64 = 256 << 20;
 
@@ -30,7 +32,9 @@ pub fn send(data_root: &Path, name: &str, output: &mut dyn Write) -> io::Result<
         output.write_all(&(part.len() as u64).to_le_bytes())?;
         output.write_all(part)
     };
-    write(&Store::of(data_root).excerpt(name, Range::ALL)?.encode()?)?;
+    let mut timeline = vec![VERSION];
+    timeline.extend(Store::of(data_root).excerpt(name, Range::ALL)?.encode()?);
+    write(&timeline)?;
     for part in Archive::on_engine(data_root, name).export(0)? {
         write(&part?)?;
     }
@@ -53,7 +57,7 @@ pub fn receive(data_root: &Path, name: &str, input: &mut dyn Read) -> io::Result
         let mut part = vec![0; length as usize];
         input.read_exact(&mut part).map(|()| part)
     };
-    Store::of(data_root).import(name, &Excerpt::decode(&read()?)?)?;
+    Store::of(data_root).import(name, &Excerpt::decode(strip_version(&read()?)?)?)?;
 
     let mut import = Archive::on_engine(data_root, name).import()?;
     loop {
@@ -76,7 +80,7 @@ pub fn share(data_root: &Path, namespace: &str, name: &str, range: Range) -> io:
         false => Excerpt::default(),
     };
 
-    let mut bytes = Vec::new();
+    let mut bytes = vec![VERSION];
     put_field(&mut bytes, &measured.encode()?);
     put_field(&mut bytes, &noted.encode()?);
     Ok(bytes)
@@ -103,7 +107,8 @@ impl Shares {
     ///
     /// # Errors
     /// Fails if it is none of [`share`].
-    pub fn add(&mut self, mut answer: &[u8]) -> io::Result<()> {
+    pub fn add(&mut self, answer: &[u8]) -> io::Result<()> {
+        let mut answer = strip_version(answer)?;
         let mut take = || {
             let field = take_field(&mut answer);
             Excerpt::decode(field.ok_or_else(|| io::Error::other("the answer is cut short"))?)
@@ -121,5 +126,12 @@ impl Shares {
         self.measured.join_nodes(services);
         self.measured.unite(&self.noted);
         self.measured
+    }
+}
+
+fn strip_version(bytes: &[u8]) -> io::Result<&[u8]> {
+    match bytes {
+        [VERSION, rest @ ..] => Ok(rest),
+        _ => Err(io::Error::other("another version of isopod has sent the timeline")),
     }
 }
