@@ -2,6 +2,7 @@
 //!
 //! The texts lie apart from the times, so a search runs over nothing but what was printed.
 
+use std::borrow::Cow;
 use std::io;
 
 use isopod_base::times::Timestamp;
@@ -146,6 +147,18 @@ impl<'a> Stored<'a> {
             put_field(&mut payload, field);
         }
         Ok(payload)
+    }
+
+    /// Returns its payload without the values of a mask.
+    pub(crate) fn encode_masked(&self, mask: &Mask) -> io::Result<Vec<u8>> {
+        let damaged = || io::Error::other("a block of lines is damaged");
+        let text = self.text().ok_or_else(damaged)?;
+        let is_clean = matches!(mask.apply(&text), Cow::Borrowed(_));
+        if is_clean {
+            return self.encode();
+        }
+        let stamps = decompress(self.stamps, EXPANDED_BYTES_MAX).ok_or_else(damaged)?;
+        Block { head: self.head.clone(), stamps, text }.encode(mask)
     }
 
     /// Returns the lines, each with its line feed.

@@ -7,7 +7,7 @@ use isopod_base::times::Timestamp;
 
 use crate::archive::read_if_present;
 use crate::block::{Head, Stored};
-use crate::{Archive, Query, Source, frames};
+use crate::{Archive, Mask, Query, Source, frames};
 
 /// The start of a part. A node of isopod 0.3 answers each request for one with all its lines as text.
 const MAGIC: &[u8] = b"isopod-segment 1\n";
@@ -50,12 +50,14 @@ impl Archive {
 
 impl Import {
     /// Stores a part. `complete` may change each block's origin, and gets the time of its first line.
+    /// `mask` is for a node's lines, which were stored without one.
     ///
     /// # Errors
     /// Fails if it is no part, or the disk is full.
     pub fn add(
         &mut self,
         part: &[u8],
+        mask: Option<&Mask>,
         complete: impl Fn(&mut Source, Timestamp),
     ) -> io::Result<()> {
         let part = part
@@ -67,7 +69,11 @@ impl Import {
                 let began = Timestamp::from_nanos(block.head.earliest_ns.into());
                 complete(&mut block.head.source, began);
                 let service = &block.head.source.service;
-                self.archive.append_payload(service, &block.encode()?, i64::from_le_bytes(*day))?;
+                let payload = match mask {
+                    Some(mask) => block.encode_masked(mask)?,
+                    None => block.encode()?,
+                };
+                self.archive.append_payload(service, &payload, i64::from_le_bytes(*day))?;
             }
         }
         self.parts += 1;

@@ -229,6 +229,23 @@ fn a_node_sends_each_line_that_matches_once_it_is_masked() {
 }
 
 #[test]
+fn an_import_masks_a_nodes_lines_and_refuses_other_text() {
+    let [node, engine] = [Fixture::new(), Fixture::new()];
+    node.store("web", 0, "with s3cr3t");
+    node.store("web", 1, "without");
+
+    let mask = mask_of("KEY", "s3cr3t");
+    let mut import = engine.archive.clone().import().unwrap();
+    for part in node.archive.export(0).unwrap() {
+        import.add(&part.unwrap(), Some(&mask), |_, _| {}).unwrap();
+    }
+    assert_eq!(engine.find(None), ["with <stored KEY>", "without"]);
+
+    let of_earlier_node = node.archive.read(&Query::default()).unwrap();
+    assert!(import.add(&of_earlier_node, None, |_, _| {}).is_err());
+}
+
+#[test]
 fn a_secret_is_neither_stored_nor_found() {
     let variables = [
         ("DEBUG", "0"),

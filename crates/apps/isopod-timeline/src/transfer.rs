@@ -63,7 +63,7 @@ pub fn receive(data_root: &Path, name: &str, input: &mut dyn Read) -> io::Result
     loop {
         match read()? {
             end if end.is_empty() => return import.finish(),
-            part => import.add(&part, |_, _| {})?,
+            part => import.add(&part, None, |_, _| {})?,
         }
     }
 }

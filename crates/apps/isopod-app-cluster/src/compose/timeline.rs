@@ -13,7 +13,8 @@ use isopod_base::times::Timestamp;
 use isopod_client::query;
 use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::Archive;
+use isopod_log_archive::{Archive, Mask};
+use isopod_release::{Directories, read_released_variables};
 use isopod_timeline::transfer::Shares;
 use isopod_timeline::{Batch, Excerpt, Range, SITE, Store, name_on_cluster};
 use serde_json::Value;
@@ -74,12 +75,20 @@ pub(crate) async fn copy_to_engine(
         else {
             anyhow::bail!("the engine has no record of it");
         };
-        let (excerpt, mut gaps) = gather(client, namespace, &record, "").await?;
-        let (store, name) = (Store::of(&data_root), name.to_owned());
-        tokio::task::spawn_blocking(move || store.import(&name, &excerpt)).await??;
+        let (mut excerpt, mut gaps) = gather(client, namespace, &record, "").await?;
+        excerpt.drop_before(&record);
+        let (store, application) = (Store::of(&data_root), name.to_owned());
+        tokio::task::spawn_blocking(move || store.import(&application, &excerpt)).await??;
+
+        // An engine's archive has no stored value, since a search forgets one that was replaced.
+        let present = engine.apps().effective_variables(name).await?;
+        let directories = Directories { data_root: &data_root, run_directory: Path::new(".") };
+        let released = read_released_variables(directories, name)?;
+        let mask = Mask::new(present.iter().chain(released.iter().flatten()));
 
         for node in client.list(&Resource::NODES, &Query::default()).await? {
-            let copied = copy_logs(client, node.name(), &data_root, namespace, &record).await;
+            let copied =
+                copy_logs(client, node.name(), &data_root, namespace, &record, &mask).await;
             gaps.extend(
                 copied.err().map(|it| format!("the logs on {} are missing: {it:#}", node.name())),
             );
@@ -96,20 +105,27 @@ async fn copy_logs(
     data_root: &Path,
     namespace: &str,
     record: &Application,
+    mask: &Mask,
 ) -> Result<()> {
     let route = format!("logArchive/{namespace}/{}", label_value(&record.name));
     let archive = Archive::on_engine(data_root, &record.name);
     let mut import = tokio::task::spawn_blocking(move || archive.import()).await??;
-    let names = service_names(record);
     for index in 0_usize.. {
         let part = ask_node(client, node, &format!("{route}?part={index}")).await?;
         if part.is_empty() {
             break;
         }
-        import.add(&part, |source, time| {
-            rename(&names, &mut source.service);
-            source.release = isopod_timeline::release_at(record, time.seconds());
-        })?;
+
+        let (record, mask) = (record.clone(), mask.clone());
+        let add = tokio::task::spawn_blocking(move || {
+            let names = service_names(&record);
+            let added = import.add(&part, Some(&mask), |source, time| {
+                rename(&names, &mut source.service);
+                source.release = isopod_timeline::release_at(&record, time.seconds());
+            });
+            added.map(|()| import)
+        });
+        import = add.await??;
     }
     Ok(import.finish()?)
 }
