@@ -15,7 +15,7 @@ use isopod_client::Client;
 use isopod_client::api::apps::Lookup;
 use isopod_log_archive::{Archive, Mask, Match, Matches, Pattern, Query};
 use isopod_release::Directories;
-use isopod_timeline::{Excerpt, Range, Store};
+use isopod_timeline::{Range, Store};
 
 use crate::collector::Collector;
 use crate::place::{OnCluster, Search};
@@ -191,11 +191,9 @@ impl<'a> Past<'a> {
         let (name, store) = (&self.record.name, Store::of(self.data_root));
         let mut timeline = if let Some(found) = &self.on_cluster {
             // A dashboard's own server has no data root.
-            let local = match self.data_root.as_os_str().is_empty() {
-                true => Excerpt::default(),
-                false => store.excerpt(name, range)?,
-            };
-            isopod_app_cluster::timeline::read(&found.deployed, &self.record, range, &local).await?
+            let data_root = Some(self.data_root).filter(|it| !it.as_os_str().is_empty());
+            isopod_app_cluster::timeline::read(&found.deployed, &self.record, range, data_root)
+                .await?
         } else {
             let refreshed = collector.refresh(self.engine, self.data_root).await;
             let unstored = collector.unstored(name);

@@ -394,6 +394,23 @@ fn the_shares_of_nodes_add_up_and_a_copy_of_them_does_not() {
 }
 
 #[test]
+fn a_clusters_application_gets_nothing_from_the_engines_namesake() {
+    let fixture = Fixture::new();
+    fixture.store.append(&mut batch(0, 1)).unwrap();
+    let has_requests = || {
+        let noted = transfer::read_noted(fixture.root.path(), "a", "shop", Range::ALL).unwrap();
+        !noted.timeline(Range::by_minute(0, 0)).domains.is_empty()
+    };
+    assert!(has_requests());
+
+    let directory = fixture.root.path().join(isopod_app::DIRECTORY).join("shop");
+    std::fs::create_dir_all(&directory).unwrap();
+    let record = serde_json::to_vec(&Application::new("shop")).unwrap();
+    std::fs::write(directory.join(isopod_app::RECORD_FILE), record).unwrap();
+    assert!(!has_requests());
+}
+
+#[test]
 fn a_period_has_its_failed_requests_by_kind() {
     let mut batch = Batch::default();
     let failures =

@@ -7,7 +7,7 @@ use std::path::Path;
 use isopod_log_archive::Archive;
 use isopod_log_archive::frames::{put_field, take_field};
 
-use crate::{Excerpt, Range, Store, name_on_cluster};
+use crate::{Excerpt, Range, SITE, Store, name_on_cluster};
 
 /// The first byte of a node's answer, and of the first part of a move's stream.
 const VERSION: u8 = 1;
@@ -73,17 +73,28 @@ pub fn receive(data_root: &Path, name: &str, input: &mut dyn Read) -> io::Result
 /// # Errors
 /// Fails if a file cannot be read.
 pub fn share(data_root: &Path, namespace: &str, name: &str, range: Range) -> io::Result<Vec<u8>> {
-    let store = Store::of(data_root);
-    let measured = store.excerpt(&name_on_cluster(namespace, name), range)?;
-    let noted = match is_on_cluster(data_root, namespace, name)? {
-        true => store.excerpt(name, range)?,
-        false => Excerpt::default(),
-    };
+    let measured = Store::of(data_root).excerpt(&name_on_cluster(namespace, name), range)?;
+    let noted = read_noted(data_root, namespace, name, range)?;
 
     let mut bytes = vec![VERSION];
     put_field(&mut bytes, &measured.encode()?);
     put_field(&mut bytes, &noted.encode()?);
     Ok(bytes)
+}
+
+/// Returns a machine's entries about a cluster's application, apart from its node's samples. If the engine
+/// has its own application of that name, they are only the events of the whole server.
+///
+/// # Errors
+/// Fails if a file cannot be read.
+pub fn read_noted(
+    data_root: &Path,
+    namespace: &str,
+    name: &str,
+    range: Range,
+) -> io::Result<Excerpt> {
+    let name = if is_on_cluster(data_root, namespace, name)? { name } else { SITE };
+    Store::of(data_root).excerpt(name, range)
 }
 
 /// Reports whether what an engine keeps under a name belongs to the cluster's application, and not to

@@ -15,7 +15,7 @@ use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
 use isopod_log_archive::{Archive, Mask};
 use isopod_release::{Directories, read_released_variables};
-use isopod_timeline::transfer::Shares;
+use isopod_timeline::transfer::{Shares, read_noted};
 use isopod_timeline::{Batch, Excerpt, Range, SITE, Store, name_on_cluster};
 use serde_json::Value;
 
@@ -27,15 +27,21 @@ use crate::{Address, Deployed};
 /// The nodes have stored their samples this long after the end of a minute.
 const SAMPLE_DELAY: Duration = Duration::from_secs(5);
 
-/// Returns an application's timeline from all nodes. Its gaps name those that did not answer. `local` is
-/// what the asking server has noted itself, since it may have no node.
+/// Returns an application's timeline from all nodes. Its gaps name those that did not answer. `data_root`
+/// has what the asking server has noted itself, since it may have no node.
 pub async fn read(
     deployed: &Deployed,
     record: &Application,
     range: Range,
-    local: &Excerpt,
+    data_root: Option<&Path>,
 ) -> Result<Timeline> {
-    timeline(&deployed.connection.client, &deployed.query.namespace, record, range, local).await
+    let namespace = &deployed.query.namespace;
+    let local = match data_root {
+        Some(data_root) => read_noted(data_root, namespace, &record.name, range)
+            .context("cannot read this server's part of the timeline")?,
+        None => Excerpt::default(),
+    };
+    timeline(&deployed.connection.client, namespace, record, range, &local).await
 }
 
 /// Notes failovers, and judges the errors of releases. Every server does, and a reader drops the repetitions.
