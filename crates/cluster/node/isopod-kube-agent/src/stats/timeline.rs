@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind as Kind};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::{Container, Pod, State};
+use isopod_kube_pods::{Container, Pod, Role, State};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::HostPathType;
 use isopod_kube_volumes::disk_usage;
@@ -77,6 +77,11 @@ impl Exits {
         if run.state != State::Exited || pod.is_terminating() {
             return;
         }
+        // Neither the end of a debugger nor the success of a `pre_start` hook is the service's own.
+        let Some((role, _)) = pod.container(&run.name) else { return };
+        if role == Role::Ephemeral || role == Role::Init && run.exit_code == 0 {
+            return;
+        }
 
         let is_job = pod.controller().is_some_and(|owner| owner.kind == "Job");
         let seconds = run.started_at.elapsed_at(run.finished_at).as_secs();
@@ -102,7 +107,7 @@ impl Exits {
         }
 
         // An agent that starts sees the earlier ends again. A reader drops a second event, but no count.
-        if !is_job && run.finished_at >= kept_since {
+        if !is_job && run.will_restart(pod, role) && run.finished_at >= kept_since {
             *self.restarts.entry(key).or_default() += 1;
         }
     }
@@ -209,4 +214,37 @@ pub(crate) async fn share(
         isopod_timeline::transfer::share(&data_root, &namespace, &project, range)
     })
     .await?
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_an_end_that_leads_to_another_run_is_a_restart() {
+        for (policy, name, exit_code, expected) in [
+            ("Always", "web", 1, (1, 1)),
+            ("Always", "web", 0, (0, 1)),
+            ("Always", "hook", 0, (0, 0)),
+            ("Always", "hook", 1, (1, 1)),
+            ("Never", "web", 1, (1, 0)),
+        ] {
+            let labels = json!({"isopod.io/project": "shop", "isopod.io/workload": "web"});
+            let pod = Pod::decode(&json!({
+                "metadata": {"namespace": "a", "name": "web-1", "labels": labels},
+                "spec": {
+                    "restartPolicy": policy,
+                    "initContainers": [{"name": "hook"}],
+                    "containers": [{"name": "web"}],
+                },
+            }));
+            let mut exits = Exits { kept_since: Some(Timestamp::default()), ..Exits::default() };
+            exits.note(&pod, &Container { name: name.into(), exit_code, ..Container::default() });
+
+            let found = (exits.events.len(), exits.restarts.values().sum::<u64>());
+            assert_eq!(found, expected, "{policy} {name} {exit_code}");
+        }
+    }
 }
