@@ -48,7 +48,9 @@ struct Sampler {
 pub(crate) async fn keep(agent: Arc<Agent>) {
     let Some(store) = agent.options.engine_data_root.as_deref().map(Store::of) else { return };
     lock(&agent.exits).kept_since = Some(Timestamp::now());
-    let (mut sampler, mut batch) = (Sampler::default(), Batch::default());
+    // A first sample without a span would share its minute with the second, and their memory would add up.
+    let mut sampler = Sampler { last: Some(Instant::now()), ..Sampler::default() };
+    let mut batch = Batch::default();
     let mut tidied_at: Option<Instant> = None;
     loop {
         tokio::time::sleep(isopod_timeline::rest_of_minute(Timestamp::now())).await;
