@@ -102,7 +102,16 @@ impl Controller<'_> {
     async fn take_traffic(&mut self) -> Result<ProxyTraffic> {
         let taken =
             self.worker.take_traffic().await.context("the proxy's worker gave no counts")?;
-        let routes = taken.into_iter().map(|((service, host), traffic)| {
+
+        // The node keeps the cluster's share. Its `NAMESPACE/INGRESS` would pass for `PROJECT/SERVICE`.
+        let present = self.cluster.config.routes.iter().map(|route| route.name.clone()).collect();
+        let mut foreign = std::mem::replace(&mut self.cluster_routes, present);
+        for route in &self.plan.routes {
+            foreign.remove(&route.name);
+        }
+
+        let own = taken.into_iter().filter(|((name, _), _)| !foreign.contains(name));
+        let routes = own.map(|((service, host), traffic)| {
             let Traffic { errors, client_errors, .. } = traffic;
             ProxyRouteTraffic { service, host, errors, client_errors, latencies: traffic.classes() }
         });
@@ -111,7 +120,8 @@ impl Controller<'_> {
         let failures = self.directory.access_log().failures(&mut self.failures_end);
         let failures =
             failures.inspect_err(|error| tracing::warn!(%error, "cannot read the access log"));
-        let failures = failures.into_iter().flatten().map(|it| ProxyFailure {
+        let failures = failures.into_iter().flatten().filter(|it| !foreign.contains(&it.route));
+        let failures = failures.map(|it| ProxyFailure {
             time_s: it.time_s,
             service: it.route,
             description: it.description,

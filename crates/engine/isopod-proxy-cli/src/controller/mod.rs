@@ -2,7 +2,7 @@
 
 mod calls;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
@@ -82,6 +82,8 @@ pub(crate) struct Controller<'a> {
     worker: Supervisor,
     /// The place in the access log up to which failures were taken.
     failures_end: LogCursor,
+    /// The names of the routes that the cluster has had since the counts were last taken.
+    cluster_routes: BTreeSet<String>,
     cluster: Cluster,
     /// The last list, or `None` before the first. It stays while the engine is down, since
     /// containers outlive the engine.
@@ -120,6 +122,7 @@ impl<'a> Controller<'a> {
             ports,
             worker: Supervisor::new(Launch::Process(&["proxy", WORKER])),
             failures_end: directory.access_log().end(),
+            cluster_routes: BTreeSet::new(),
             cluster: Cluster::new(run),
             containers: None,
             gateway: Gateway::default(),
@@ -399,6 +402,7 @@ impl<'a> Controller<'a> {
 
         self.join_cluster().await;
         link::merge(&mut config, &self.cluster.config);
+        self.cluster_routes.extend(self.cluster.config.routes.iter().map(|it| it.name.clone()));
 
         let opened = self.ports.open(&self.settings.addresses).await;
         let context = "cannot start the proxy's worker";
