@@ -262,7 +262,9 @@ pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
     data
 }
 
-fn unmounted_data((container, paths): (&String, &BTreeSet<PathBuf>)) -> Loss {
+/// Returns the loss of the data that a container has outside any volume.
+#[must_use]
+pub fn unmounted_data((container, paths): (&String, &BTreeSet<PathBuf>)) -> Loss {
     let paths = Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ");
     let text = format!(
         "{container} has {paths} in no volume, so that goes with the container: save it with \

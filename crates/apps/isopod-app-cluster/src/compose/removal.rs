@@ -360,7 +360,8 @@ mod tests {
         let client = Client::new(&config, "test").unwrap();
         let project = Project { name: "shop".into(), ..Project::empty(&LoadOptions::default()) };
         let (volumes, accepted) = (Volumes::DeleteAll, BTreeSet::new());
-        let removal = Removal { named: &[], is_dry_run: false, volumes, skips_trash: true, accepted };
+        let removal =
+            Removal { named: &[], is_dry_run: false, volumes, skips_trash: true, accepted };
 
         let outcome = Box::pin(remove(&client, &project, &Query::in_namespace("a"), removal)).await;
         assert!(super::super::is_outage(&outcome.unwrap_err()));

@@ -18,7 +18,7 @@ use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
 use isopod_compose_executor::{
     self as executor, Executor, Labeled, Model, containers, output_of, plan_up,
 };
-use isopod_docker_types::{FilesystemChange, change_kind};
+use isopod_docker_types::{ContainerSummary, FilesystemChange, change_kind};
 use isopod_transaction::review;
 
 pub(crate) use self::pause::end_abandoned_pause;
@@ -82,6 +82,21 @@ impl<'a> Engine<'a> {
         Ok(text)
     }
 
+    /// Returns the data that a container has outside any volume.
+    pub(crate) async fn data_in_layer(
+        &self,
+        container: &ContainerSummary,
+    ) -> Result<BTreeSet<PathBuf>> {
+        let path = format!("/containers/{}/changes", container.id);
+        let changes: Option<Vec<FilesystemChange>> =
+            optional(self.client.get(&path).await)?.flatten();
+        let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
+        let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
+        // The mount point of a single file is in the container's layer too.
+        added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
+        Ok(review::data_among(&added))
+    }
+
     /// Returns the data outside any volume of each container that a goal replaces or removes.
     pub(crate) async fn unmounted_data(
         &self,
@@ -89,17 +104,7 @@ impl<'a> Engine<'a> {
     ) -> Result<BTreeMap<String, BTreeSet<PathBuf>>> {
         let mut holders = Vec::new();
         for container in self.members().await? {
-            let path = format!("/containers/{}/changes", container.id);
-            let changes: Option<Vec<FilesystemChange>> =
-                optional(self.client.get(&path).await)?.flatten();
-            let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
-            let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
-            // The mount point of a single file is in the container's layer too.
-            added.retain(|path| {
-                container.mounts.iter().all(|it| !path.starts_with(&it.destination))
-            });
-
-            let data = review::data_among(&added);
+            let data = self.data_in_layer(&container).await?;
             if !data.is_empty() {
                 holders.push((container, data));
             }

@@ -118,7 +118,13 @@ impl Worker<'_> {
             }
         }
 
-        let losses = review::removal(&application, &removal);
+        let mut losses = review::removal(&application, &removal);
+        for container in all.iter().filter(|it| is_removed(it)) {
+            let data = self.engine.data_in_layer(container).await?;
+            if !data.is_empty() {
+                losses.insert(review::unmounted_data((&container.name().to_owned(), &data)));
+            }
+        }
         if change.is_dry_run {
             losses.iter().for_each(|loss| self.peer.warn(format!("{} ({})", loss.text, loss.id)));
             return Ok(());

@@ -285,6 +285,8 @@ impl<'a> Worker<'a> {
             return Ok(());
         }
 
+        service::consent(self.discarded_data(&application, &goal).await?, accepted)?;
+
         let replicas = goal.options.scale.clone();
         let origin = Origin::Rollback(plan.target.number);
         let mut proposal = self.propose(&situation, goal, &replicas, origin).await?;
@@ -309,6 +311,7 @@ impl<'a> Worker<'a> {
         if application.is_guarded() {
             self.review_scale(&goal).await?;
         }
+        self.check_no_discard(&application, &goal, "`up --scale`").await?;
 
         let situation = Situation { application: &application, survey: &survey };
         let replicas = goal.options.scale.clone();
@@ -325,10 +328,12 @@ impl<'a> Worker<'a> {
         let stand_in = source.map(|source| StandIn { source, hashes });
 
         let mut site = EngineSite::new(self);
-        match service::plan_variables(&mut site, &application, &findings, update, stand_in).await? {
-            Some(proposal) => self.transact(application, &findings, proposal, requester).await,
-            None => Ok(()),
-        }
+        let planned = service::plan_variables(&mut site, &application, &findings, update, stand_in);
+        let Some(proposal) = planned.await? else { return Ok(()) };
+
+        let alternative = "`env set --no-release`, and then `up`";
+        self.check_no_discard(&application, &proposal.work.goal, alternative).await?;
+        self.transact(application, &findings, proposal, requester).await
     }
 
     fn send_sources(&self) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use isopod_app::{Application, Submission};
+use isopod_app::{Application, Loss, Submission};
 use isopod_app_service::{
     compare_inputs, consent, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
     prevailing_source_id, sources_of,
@@ -100,6 +100,31 @@ impl Worker<'_> {
         let contested = contested_mounts(&project, goal, &planned);
         review::competing_replicas(&running, &contested).next().map_or(Ok(()), |loss| {
             Err(Error::Failed(format!("{}: use `up --scale` with --accept {}", loss.text, loss.id)))
+        })
+    }
+
+    /// Returns the losses of the data that a goal discards with the containers that it replaces.
+    pub(super) async fn discarded_data(
+        &self,
+        application: &Application,
+        goal: &Goal,
+    ) -> Result<BTreeSet<Loss>> {
+        if !application.is_guarded() {
+            return Ok(BTreeSet::new());
+        }
+        Ok(self.engine.unmounted_data(goal).await?.iter().map(review::unmounted_data).collect())
+    }
+
+    /// Fails if a command that takes no consent would discard such data. `alternative` takes one.
+    pub(super) async fn check_no_discard(
+        &self,
+        application: &Application,
+        goal: &Goal,
+        alternative: &str,
+    ) -> Result<()> {
+        self.discarded_data(application, goal).await?.first().map_or(Ok(()), |loss| {
+            let Loss { text, id, .. } = loss;
+            Err(Error::Failed(format!("{text}. Or use {alternative} with --accept {id}")))
         })
     }
 

@@ -74,6 +74,7 @@ impl Worker<'_> {
         state
             .complete(&mut EngineSite::new(self), &application, id, accepted, &mut proposal)
             .await?;
+        consent(self.discarded_data(&application, &proposal.work.goal).await?, accepted)?;
         if record.releases.is_empty() {
             proposal.work.inventory = Some(state.inventory.clone());
         }

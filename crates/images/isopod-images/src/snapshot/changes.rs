@@ -77,10 +77,17 @@ pub(super) fn of_upper(upper: &Path, lower: &[PathBuf]) -> Result<Vec<Change>, S
     let mut pending = vec![PathBuf::new()];
     while let Some(dir) = pending.pop() {
         let full = upper.join(&dir);
-        let entries = fs::read_dir(&full).map_err(SnapshotError::tree("list", &full))?;
+        // A running container may remove a file or a directory just after it was listed.
+        let entries = match fs::read_dir(&full) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && full != upper => continue,
+            entries => entries.map_err(SnapshotError::tree("list", &full))?,
+        };
         for entry in entries {
             let entry = entry.map_err(SnapshotError::tree("list", &full))?;
-            let meta = entry.metadata().map_err(SnapshotError::tree("inspect", &entry.path()))?;
+            let meta = isopod_base::files::optional(entry.metadata());
+            let Some(meta) = meta.map_err(SnapshotError::tree("inspect", &entry.path()))? else {
+                continue;
+            };
             let path = dir.join(entry.file_name());
             let below = find_below(lower, path.as_os_str().as_bytes())?;
             let kind = match (&below, is_whiteout(&meta)) {
@@ -234,5 +241,28 @@ fn names(dir: &Path) -> Result<BTreeSet<std::ffi::OsString>, SnapshotError> {
             .map_err(SnapshotError::tree("list", dir)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(SnapshotError::tree("list", dir)(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_may_vanish_while_the_changes_are_listed() {
+        let upper = tempfile::tempdir().expect("a directory");
+        let busy = upper.path().join("tmp");
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for _ in 0..2000 {
+                    fs::create_dir_all(busy.join("a/b")).expect("directories");
+                    fs::remove_dir_all(&busy).expect("their removal");
+                }
+            });
+            while !writer.is_finished() {
+                of_upper(upper.path(), &[]).expect("a listing");
+            }
+        });
+        assert!(of_upper(&busy, &[]).is_err(), "a missing layer is not an empty one");
     }
 }

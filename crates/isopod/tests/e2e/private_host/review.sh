@@ -174,3 +174,14 @@ up
 sed -i s/STEP=1/STEP=2/ compose.yaml
 fails 'notes-web-1 has /app/notes.sqlite3 in no volume' up
 up --accept abandon:notes-web-1
+
+# So it is by each other command that replaces or removes the container.
+sed -i 's/STEP=2/"STEP=${STEP:-3}"/' compose.yaml
+up
+remote exec notes-web-1 sh -c 'mkdir -p /app && touch /app/notes.sqlite3'
+for command in rollback 'env set STEP=4' 'compose scale web=0' 'down --accept stop'; do
+    # shellcheck disable=SC2086 # The command has several words.
+    fails '--accept abandon:notes-web-1' remote $command
+done
+remote exec notes-web-1 test -e /app/notes.sqlite3
+remote rollback --accept abandon:notes-web-1

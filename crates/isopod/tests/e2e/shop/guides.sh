@@ -312,8 +312,7 @@ recover() {
 
 # The copy on `new` stands in for a single server.
 move_single_server() {
-    # `other` has no backups of its own.
-    follow --replace me@new 'me@other --force' --replace me@a me@new 'replace-a-machine/A single server'
+    follow --replace me@new me@other --replace me@a me@new 'replace-a-machine/A single server'
     site=$(address other) nothing_is_lost
     retire_copies
 }
