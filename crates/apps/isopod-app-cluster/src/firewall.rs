@@ -1,13 +1,13 @@
 //! Finds out whether this machine's firewall keeps visitors from the cluster's sites.
 
 use anyhow::Result;
+use isopod_closed_ports::find_closed_ports;
 use isopod_kube_addons::orders::automatic_hosts;
 use isopod_kube_client::{Client, Config, Object, Query, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::networking::Ingress;
-use isopod_proxy_cli::find_closed_ports;
 use serde_json::Value;
 
 use crate::server::own_node;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use isopod_client::api::proxy::{FirewallKind, ProxyFirewall};
+use isopod_client::api::proxy::ProxyFirewall;
+use isopod_closed_ports::find_closed_ports;
 use isopod_proxy::{Middleware, Port, Route};
 
 use crate::plan::Plan;
-use crate::ufw;
 
 /// The ports that the proxy has open to other machines.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -52,26 +52,6 @@ impl PublicPorts {
         let is_blocked = needed.iter().any(|port| closed.closed_ports.contains(port));
         is_blocked.then_some(closed)
     }
-}
-
-/// Returns those of some TCP ports that this machine's firewall closes to visitors.
-pub fn find_closed_ports(ports: &[u16]) -> Option<ProxyFirewall> {
-    // ufw is asked first, since it may use iptables-legacy, or have rules that are not loaded yet.
-    let closed_ports = ufw::closed_ports(ports);
-    if !closed_ports.is_empty() {
-        return Some(ProxyFirewall { closed_ports, kind: FirewallKind::Ufw });
-    }
-
-    let closed = isopod_network::closed_ports(ports).unwrap_or_else(|error| {
-        // A rootless engine may not read the rules.
-        tracing::debug!(error = %isopod_base::chain(&error), "cannot read the host's firewall");
-        None
-    })?;
-    let kind = match closed.is_firewalld {
-        true => FirewallKind::Firewalld,
-        false => FirewallKind::Chain(closed.chain),
-    };
-    Some(ProxyFirewall { closed_ports: closed.ports, kind })
 }
 
 /// Returns whether a route's requests come from other machines. Requests from a tunnel or a proxy

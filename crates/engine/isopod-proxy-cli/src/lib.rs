@@ -27,15 +27,12 @@ mod serve;
 mod settings;
 mod site;
 mod status;
-mod ufw;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 
 use anyhow::anyhow;
-
-pub use crate::firewall::find_closed_ports;
 
 const SERVE: &str = "serve";
 /// The argument of the confined process.

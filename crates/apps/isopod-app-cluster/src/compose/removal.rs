@@ -358,7 +358,8 @@ mod tests {
         });
         let config = isopod_kube_client::Config { server, ..Default::default() };
         let client = Client::new(&config, "test").unwrap();
-        let project = Project { name: "shop".into(), ..Project::empty(&LoadOptions::default()) };
+        let mut project = Project::empty(&LoadOptions::default());
+        project.name = "shop".into();
         let (volumes, accepted) = (Volumes::DeleteAll, BTreeSet::new());
         let removal =
             Removal { named: &[], is_dry_run: false, volumes, skips_trash: true, accepted };
