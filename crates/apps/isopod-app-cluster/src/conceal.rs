@@ -75,7 +75,7 @@ mod tests {
     async fn a_log_is_withheld_if_the_cluster_cannot_be_asked() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "{current-context: a, contexts: [{name: a, context: {cluster: a}}],
-            clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]}";
+            clusters: [{name: a, cluster: {server: 'https://127.0.0.1:1'}}]}";
         std::fs::write(file.path(), text).unwrap();
         let config = isopod_kube_client::Config::load(Some(file.path()), None).unwrap();
         let client = Client::new(&config, crate::MANAGER).unwrap();

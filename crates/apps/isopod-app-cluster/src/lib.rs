@@ -30,6 +30,8 @@ mod pods;
 mod processes;
 mod readiness;
 mod server;
+#[cfg(test)]
+mod stand_in;
 mod tunnel;
 mod visit;
 

@@ -106,8 +106,12 @@ fn a_power_cut_at_any_byte_costs_only_the_block_that_it_tears() {
         for size in [length, whole.len()] {
             let mut torn = whole[..length].to_vec();
             torn.resize(size, 0);
+            // A block that ends with zeros is whole before its last byte is written.
+            if torn == whole {
+                continue;
+            }
+            let has_first = torn.starts_with(&whole[..first_length]);
             std::fs::write(&path, torn).unwrap();
-            let has_first = length >= first_length;
             assert_eq!(fixture.archive.last_time("web", "web-1").unwrap().is_some(), has_first);
 
             fixture.store("web", 0, "third");

@@ -110,7 +110,7 @@ async function followCopies(): Promise<void> {
   await follow("ledger");
   await see("Two copies", card("Copies"));
 
-  await record("Current", ["b", "a"], "a newer isopod wrote it", { version: 2 });
+  await record("Current", ["b", "a"], "written by a newer isopod", { version: 2 });
   await see("Not known", card("Copies"));
 }
 

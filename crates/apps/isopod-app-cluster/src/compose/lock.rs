@@ -234,54 +234,19 @@ fn uptime() -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use isopod_kube_client::Config;
-    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio_rustls::TlsAcceptor;
-
     use super::*;
-
-    fn self_signed_acceptor() -> TlsAcceptor {
-        let ca = isopod_kube_join::ca::generate().unwrap();
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), format!("{}{}", ca.certificate(), ca.key())).unwrap();
-        let identity = isopod_tls::read_identity(file.path(), file.path()).unwrap();
-        TlsAcceptor::from(Arc::new(isopod_tls::server(identity, None).unwrap()))
-    }
-
-    /// Forbids every request but that for the notice of the project `shop` in the namespace `team`.
-    async fn answer(stream: TcpStream, is_draining: bool) {
-        let stream = self_signed_acceptor().accept(stream).await.unwrap();
-        let mut stream = BufReader::new(stream);
-        let mut head = String::new();
-        while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
-
-        let is_for_notice = head.contains("/team/configmaps") && head.contains("shop--transfer");
-        let status = if is_for_notice { "200 OK" } else { "403 Forbidden" };
-        let items = Vec::from_iter(is_draining.then(|| json!({"metadata": {}})));
-        let body = json!({"metadata": {"resourceVersion": "1"}, "items": items}).to_string();
-        let headers = format!("connection: close\r\ncontent-length: {}", body.len());
-        let response = format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}");
-        stream.write_all(response.as_bytes()).await.unwrap();
-        stream.flush().await.unwrap();
-        // Closing with an unread request body would reset the connection.
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
-    }
 
     #[tokio::test]
     async fn a_confined_user_is_refused_only_during_a_drain() {
         for is_draining in [false, true] {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let server = format!("https://{}", listener.local_addr().unwrap());
-            tokio::spawn(async move {
-                while let Ok((stream, _)) = listener.accept().await {
-                    tokio::spawn(answer(stream, is_draining));
-                }
+            // Every request is forbidden but that for the project's notice.
+            let client = crate::stand_in::client(move |request| {
+                let is_for_notice = ["/team/configmaps", "shop--transfer"]
+                    .iter()
+                    .all(|it| request.target.contains(it));
+                let items = Vec::from_iter(is_draining.then(|| json!({"metadata": {}})));
+                (if is_for_notice { 200 } else { 403 }, items)
             });
-            let config = Config { server, is_insecure: true, ..Config::default() };
-            let client = Client::new(&config, "test").unwrap();
 
             let query = Query::in_namespace("team");
             let outcome = hold(&client, "shop", &query, "up", async { Ok(()) }).await;

@@ -350,14 +350,10 @@ mod tests {
     #[tokio::test]
     async fn an_outage_is_no_missing_record() {
         let (sender, methods) = std::sync::mpsc::channel();
-        let server = isopod_testkit::mock::serve_requests(move |request| {
+        let client = crate::stand_in::client(move |request| {
             sender.send(request.method).unwrap();
-            let empty = json!({"metadata": {"resourceVersion": "1"}, "items": []});
-            let status = if request.target.contains("shop--remains") { 500 } else { 200 };
-            (status, empty.to_string().into())
+            (if request.target.contains("shop--remains") { 500 } else { 200 }, Vec::new())
         });
-        let config = isopod_kube_client::Config { server, ..Default::default() };
-        let client = Client::new(&config, "test").unwrap();
         let mut project = Project::empty(&LoadOptions::default());
         project.name = "shop".into();
         let (volumes, accepted) = (Volumes::DeleteAll, BTreeSet::new());

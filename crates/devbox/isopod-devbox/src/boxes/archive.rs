@@ -268,6 +268,6 @@ mod tests {
         assert!(extract_one("metadata_url").unwrap().is_empty());
 
         let error = extract_one("metadata_url/file").unwrap_err().to_string();
-        assert!(error.starts_with("cannot delete") && error.ends_with("metadata_url"), "{error}");
+        assert!(error.starts_with("cannot remove") && error.ends_with("metadata_url"), "{error}");
     }
 }

@@ -61,6 +61,10 @@ fn check_commands(client: &'static str) {
     it.refused(&format!("echo n | {install} >asked"), 1, "permission denied while installing");
     it.check("grep -c -e '- mount: ./usr.$' -e '- capabilities: .CAP_SYS_ADMIN.$' asked", "2");
     it.refused(&format!("echo y | {install} NO=1"), 1, r#"setting "NO" not found"#);
+    if client == "docker" {
+        // Docker's client may exit before it has asked for the removal.
+        it.run("client plugin rm test");
+    }
     it.check("client plugin ls -q | wc -l", "0");
     it.check(&format!("echo y | {install} WORD=second; {list}"), "test:latest A stand-in true");
     it.refused(&format!("echo y | {install}"), 1, "plugin test:latest already exists");

@@ -411,7 +411,7 @@ mod tests {
         let local = Settings::read(&log("local", &[("max-age", "7d")])).expect("valid");
         assert_eq!((local.max_age_s, local.max_files, local.compress), (604_800, 5, true));
         for bad in [
-            log("bogus", &[]),
+            log("", &[]),
             log("syslog", &[("syslog-address", "x")]),
             log("syslog", &[("syslog-address", "tcp+tls://x")]),
             log("syslog", &[("syslog-facility", "x")]),

@@ -179,9 +179,9 @@ up --accept abandon:notes-web-1
 sed -i 's/STEP=2/"STEP=${STEP:-3}"/' compose.yaml
 up
 remote exec notes-web-1 sh -c 'mkdir -p /app && touch /app/notes.sqlite3'
-for command in rollback 'env set STEP=4' 'compose scale web=0' 'down --accept stop'; do
+for command in rollback 'env set STEP' 'compose scale web=0' 'down --accept stop'; do
     # shellcheck disable=SC2086 # The command has several words.
-    fails '--accept abandon:notes-web-1' remote $command
+    fails '--accept abandon:notes-web-1' remote $command <<<4
 done
 remote exec notes-web-1 test -e /app/notes.sqlite3
 remote rollback --accept abandon:notes-web-1
