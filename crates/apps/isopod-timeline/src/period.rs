@@ -14,6 +14,8 @@ use crate::{DAY_S, HOUR_S, MINUTE_S, Range};
 const NEAR: usize = 15;
 /// The good minutes that a bad period may contain. A small site has no visitor in many of them.
 const PAUSE_MAX: usize = 5;
+/// A minute without errors ends a period if the errors' share around it predicts this many.
+const MISSING_ERRORS_MIN: f64 = 5.0;
 /// The minutes before a period that count as normal.
 const BEFORE: usize = 60;
 /// The events that are shown of a period. Its first ones are nearest to the cause.
@@ -50,7 +52,8 @@ pub fn compare(timeline: &Timeline, at_s: i64) -> Comparison {
     let is_bad = Vec::from_iter(timeline.times_s.iter().map(|time_s| bad.contains(time_s)));
 
     let around = at.saturating_sub(PAUSE_MAX)..(at + PAUSE_MAX + 1).min(count);
-    let period = bad_period(&is_bad, at).unwrap_or(around);
+    let has_recovered = |earlier, later| verdicts.iter().any(|it| it.has_recovered(earlier, later));
+    let period = bad_period(&is_bad, at, has_recovered).unwrap_or(around);
     let [since_s, until_s] = [period.start, period.end].map(|it| start_s + it as i64 * MINUTE_S);
 
     let mut symptoms = Vec::from_iter(verdicts.iter().flat_map(|it| it.symptoms(&period)));
@@ -94,9 +97,15 @@ fn is_symptom(event: &TimelineEvent) -> bool {
 }
 
 /// Returns the run of bad minutes that is nearest to a minute.
-fn bad_period(is_bad: &[bool], at: usize) -> Option<Span<usize>> {
+fn bad_period(
+    is_bad: &[bool],
+    at: usize,
+    has_recovered: impl Fn(usize, usize) -> bool,
+) -> Option<Span<usize>> {
     let bad = Vec::from_iter((0..is_bad.len()).filter(|minute| is_bad[*minute]));
-    let runs = bad.chunk_by(|earlier, later| later - earlier <= PAUSE_MAX + 1);
+    let runs = bad.chunk_by(|&earlier, &later| {
+        later - earlier <= PAUSE_MAX + 1 && !has_recovered(earlier, later)
+    });
     let periods = runs.map(|run| run[0]..run[run.len() - 1] + 1);
     let distance = |period: &Span<usize>| at.abs_diff(at.clamp(period.start, period.end - 1));
     periods.min_by_key(distance).filter(|period| distance(period) <= NEAR)
@@ -138,6 +147,17 @@ impl<'a> Verdict<'a> {
             is_slow: domain.p95_ms.iter().zip(&domain.requests).map(is_slow).collect(),
             is_refusing: refused.iter().zip(&domain.client_errors).map(is_refusing).collect(),
         }
+    }
+
+    /// Reports whether the site has clearly worked between two bad minutes, which are then two outages.
+    fn has_recovered(&self, earlier: usize, later: usize) -> bool {
+        let DomainSeries { requests, errors, .. } = self.domain;
+        let count = |counts: &[Option<u64>], minute: usize| counts[minute].unwrap_or(0) as f64;
+        let both = |counts: &[Option<u64>]| count(counts, earlier) + count(counts, later);
+        let share = both(errors) / both(requests).max(1.0);
+
+        let clean = (earlier + 1..later).filter(|minute| errors[*minute] == Some(0));
+        clean.map(|minute| count(requests, minute) * share).sum::<f64>() >= MISSING_ERRORS_MIN
     }
 
     fn symptoms(&self, period: &Span<usize>) -> Vec<String> {

@@ -18,6 +18,8 @@ const EVENTS_MAX: usize = 1000;
 const FAILURE_KINDS_PER_STEP_MAX: usize = 5;
 /// Each channel notes an alert, and a slow one does so later.
 const ALERT_REPEAT_S: i64 = 2 * MINUTE_S;
+/// A job that runs again within this time is a frequent one.
+const JOB_REPEAT_S: i64 = 20 * 60;
 
 /// The steps of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -248,6 +250,7 @@ fn select(mut events: Vec<TimelineEvent>, gaps: &mut Vec<String>) -> Vec<Timelin
         let key = (event.text.clone(), event.operation.clone());
         last_times.insert(key, event.time_s).is_none_or(|last_s| event.time_s - last_s > window_s)
     });
+    let mut events = fold_frequent_jobs(events);
 
     if events.len() > EVENTS_MAX {
         let surplus = events.len() - EVENTS_MAX;
@@ -263,6 +266,37 @@ fn select(mut events: Vec<TimelineEvent>, gaps: &mut Vec<String>) -> Vec<Timelin
         events.sort_by_key(|event| event.time_s);
     }
     events
+}
+
+/// Replaces the successes of a frequent job by the first one and their number. Any other event of its
+/// service starts a new count.
+fn fold_frequent_jobs(events: Vec<TimelineEvent>) -> Vec<TimelineEvent> {
+    let mut counted = Vec::<(TimelineEvent, usize)>::new();
+    let mut series = BTreeMap::new();
+    for event in events {
+        if let Some(service) = event.service.clone() {
+            let last: Option<(usize, i64)> = series.remove(&service);
+            if event.kind == TimelineEventKind::Job && !event.is_problem {
+                let recent = last.filter(|(_, last_s)| event.time_s - last_s <= JOB_REPEAT_S);
+                let first = recent.map_or(counted.len(), |(index, _)| index);
+                series.insert(service, (first, event.time_s));
+                if let Some((_, repetitions)) = counted.get_mut(first) {
+                    *repetitions += 1;
+                    continue;
+                }
+            }
+        }
+        counted.push((event, 0));
+    }
+
+    let describe = |(event, repetitions): (TimelineEvent, usize)| match repetitions {
+        0 => event,
+        _ => TimelineEvent {
+            text: format!("{}; later runs that succeeded: {repetitions}", event.text),
+            ..event
+        },
+    };
+    counted.into_iter().map(describe).collect()
 }
 
 /// Unlike [`BTreeMap::entry`], it copies a name only once.

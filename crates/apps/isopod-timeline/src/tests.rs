@@ -223,19 +223,37 @@ fn routine_events_give_way_to_actions_and_repetitions_are_dropped() {
 }
 
 #[test]
+fn the_successes_of_a_frequent_job_are_one_event() {
+    let run = |(minute, text): (i64, &str)| TimelineEvent {
+        time_s: minute * MINUTE_S,
+        kind: TimelineEventKind::Job,
+        text: text.into(),
+        is_problem: text == "failed",
+        service: Some("stock".into()),
+        ..TimelineEvent::default()
+    };
+    let runs = [(0, "ran"), (1, "ran"), (2, "ran"), (3, "failed"), (4, "ran"), (64, "ran")];
+
+    let events = minutes(&[(70, 1, 0, 10)], &runs.map(run)).events;
+    let texts = Vec::from_iter(events.iter().map(|event| &event.text));
+    assert_eq!(texts, ["ran; later runs that succeeded: 2", "failed", "ran", "ran"]);
+}
+
+#[test]
 fn the_bad_period_near_a_time_is_found() {
     let (good, failing, slow) = (|n| (n, 100, 0, 10), |n| (n, 100, 30, 10), |n| (n, 100, 0, 2500));
-    let noisy = |n| (n, 100, 4, 10);
+    let (noisy, quiet) = (|n| (n, 100, 4, 10), |n| (n, 1, 0, 10));
     for (runs, at, period, symptom) in [
         (vec![good(100), failing(10), good(50)], 105, (100, 110), "300 of 1000 requests to a.test"),
         (vec![good(100), failing(10), good(50)], 120, (100, 110), "300 of 1000"),
         (vec![good(100), failing(10), good(50)], 140, (135, 146), ""),
         (
-            vec![good(100), failing(1), good(5), failing(1), good(6), failing(1)],
+            vec![good(100), failing(1), quiet(5), failing(1), quiet(6), failing(1)],
             100,
             (100, 107),
-            "60 of 700",
+            "60 of 205",
         ),
+        (vec![good(100), failing(2), good(1), failing(2)], 104, (103, 105), "60 of 200"),
         (vec![noisy(100), failing(10), noisy(50)], 105, (100, 110), "300 of 1000"),
         (vec![good(100), slow(10)], 109, (100, 110), "a.test was slow"),
         (vec![failing(10)], 9, (0, 10), "300 of 1000"),

@@ -36,6 +36,14 @@ pub trait Labeled {
         self.label(labels::ONE_OFF).eq_ignore_ascii_case("true") || self.is_hook()
     }
 
+    /// Reports whether Compose has created it. One that is run by hand from a project's image inherits
+    /// the labels of the project and the service, and no others.
+    fn is_managed(&self) -> bool {
+        [labels::CONFIG_HASH, labels::ONE_OFF, labels::HOOK]
+            .iter()
+            .any(|it| !self.label(it).is_empty())
+    }
+
     /// Reports whether it belongs to a `pre_start` hook.
     fn is_hook(&self) -> bool {
         !self.label(labels::HOOK).is_empty()
@@ -78,6 +86,7 @@ pub fn label_filter(project: &str) -> Filters {
 /// Returns all containers of a project, one-off ones included, sorted by service and number.
 pub async fn all_containers(client: &Client, project: &str) -> Result<Vec<ContainerSummary>> {
     let mut found = client.containers().list(true, &label_filter(project)).await?;
+    found.retain(Labeled::is_managed);
     found.sort_by(|a, b| {
         (a.service(), a.is_one_off(), a.number()).cmp(&(b.service(), b.is_one_off(), b.number()))
     });

@@ -53,7 +53,9 @@ struct Halt {
 pub(super) async fn follow(engine: &Client, exits: &Mutex<Exits>) -> Result<()> {
     let mut filters = Filters::default();
     filters.add("type", "container");
+    // A container that is run by hand from a project's image has the first label alone.
     filters.add("label", labels::PROJECT);
+    filters.add("label", labels::NUMBER);
     for action in
         ["start", "kill", "die", "oom", "health_status", "destroy", "pause", "unpause", "update"]
     {

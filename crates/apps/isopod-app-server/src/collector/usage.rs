@@ -22,6 +22,7 @@ pub(super) async fn containers(
     filters.add("label", labels::PROJECT);
     let mut all = engine.containers().list(false, &filters).await?;
     all.retain(|it| applications.contains_key(it.label(labels::PROJECT)) && !it.is_one_off());
+    all.retain(Labeled::is_managed);
     Ok(all)
 }
 

@@ -87,7 +87,9 @@ fn check_commands(client: &'static str) {
     it.check("client plugin disable --force test", "test");
     it.refused(read, 125, "found but disabled");
     let upgrade = "client plugin upgrade --grant-all-permissions test 127.0.0.1:5000/test:2";
-    it.refused(&format!("echo n | {upgrade} >&2"), 1, "Plugin images do not match");
+    // The versions of Docker's client differ in the exit code of a refusal.
+    it.check(&format!("echo n | {upgrade} 2>&1 | grep -c 'Plugin images do not match'"), "1");
+    it.check("client plugin inspect -f '{{.PluginReference}}' test", "test:latest");
     it.check(&format!("echo y | {upgrade}; client plugin enable test; {status}"), "second 2");
     it.check(read, "kept");
 

@@ -179,9 +179,17 @@ up --accept abandon:notes-web-1
 sed -i 's/STEP=2/"STEP=${STEP:-3}"/' compose.yaml
 up
 remote exec notes-web-1 sh -c 'mkdir -p /app && touch /app/notes.sqlite3'
-for command in rollback 'env set STEP' 'compose scale web=0' 'down --accept stop'; do
+set_step() { remote env set STEP <<<4; }
+for command in 'remote rollback' set_step 'remote compose scale web=0' 'remote down --accept stop'; do
     # shellcheck disable=SC2086 # The command has several words.
-    fails '--accept abandon:notes-web-1' remote $command <<<4
+    fails '--accept abandon:notes-web-1' $command
 done
 remote exec notes-web-1 test -e /app/notes.sqlite3
 remote rollback --accept abandon:notes-web-1
+
+# A container with the labels of a built image is no replica of that service.
+remote run --detach --name by-hand --stop-signal SIGKILL --label com.docker.compose.project=notes \
+    --label com.docker.compose.service=web postgres sleep 9999
+up
+is true remote inspect --format '{{.State.Running}}' by-hand
+remote rm --force by-hand
