@@ -118,7 +118,8 @@ fn read_slowly(stream: TcpStream) {
         thread::sleep(if is_stalled { isopod_testkit::HANG } else { Duration::from_millis(20) });
         input.read_exact(&mut [0; 4000]).unwrap();
     }
-    (&stream).write_all(b"HTTP/1.1 204 X\r\n\r\n").unwrap();
+    // Without the header, the next upload could take this connection just as it is closed.
+    (&stream).write_all(b"HTTP/1.1 204 X\r\nConnection: close\r\n\r\n").unwrap();
 }
 
 #[test]
@@ -137,7 +138,8 @@ fn an_upload_is_limited_by_silence_and_not_by_its_length() {
     };
 
     assert_eq!(upload("slow").unwrap().status(), StatusCode::NO_CONTENT);
-    assert!(upload("stall").unwrap_err().contains("timeout after 1 s"));
+    let failure = upload("stall").unwrap_err();
+    assert!(failure.contains("timeout after 1 s"), "{failure}");
 }
 
 /// Sends three bytes of `0123456789` on each connection. The path names the server's habit.
