@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A build that takes all memory, and one that fills the disk, fail with their cause while a service works on.
+# A build that takes all memory, and one that fills the disk, fail with their cause while a shop answers every request.
 # The machine seems to have 160 MiB of memory to spare and no swap, and its disk has 400 MiB.
 mount -t tmpfs -o size=400m,mode=755 none /var/lib
 sed 's/^MemAvailable:.*/MemAvailable: 163840 kB/; s/^SwapFree:.*/SwapFree: 0 kB/' /proc/meminfo >/run/meminfo
@@ -14,7 +14,13 @@ isopod import rootfs.tar demo
 build "$limits" | grep -E 'weight=(100|1024)$'
 
 isopod run -d --name shop --restart always -v data:/data demo \
-    sh -c 'while sleep 0.05; do head -c 100000 /dev/zero >/data/order || exit; done'
+    sh -c 'httpd -h /data; while sleep 0.05; do head -c 100000 /dev/zero >/data/order || exit; done'
+isopod exec shop sh -c 'echo open >/data/index.html'
+address=$(isopod inspect --format '{{.NetworkSettings.IPAddress}}' shop)
+visit() { curl -fsS "http://$address/" 2>&1; }
+await visit
+while [ ! -e /run/closed ]; do visit || :; sleep 0.05; done >/run/visits &
+visitor=$!
 build "$limits" | grep -E 'adj=1000 weight=(128|[0-9]{1,2})$'
 
 # The killed process is not the step's own, whose exit code therefore tells nothing.
@@ -25,4 +31,6 @@ refused 'non-zero code: 2' 'exit 2'
 # A file in a tmpfs counts as memory, so this step needs a higher limit to reach the disk's.
 refused 'it would fill the disk: it must leave 41.9' 'while head -c 4000000 /dev/zero >>/large; do sleep 0.01; done' --memory 500m
 [ "$(df --output=avail -m /var/lib | tail -1)" -gt 300 ]
+touch /run/closed && wait "$visitor"
+is open sort -u /run/visits
 is 'running 0' isopod inspect --format '{{.State.Status}} {{.RestartCount}}' shop
