@@ -47,7 +47,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-transfer",
         ],
     ),
-    ("apps", &["isopod-backup", "isopod-restic"]),
+    ("apps", &["isopod-backup", "isopod-etcd-client", "isopod-restic"]),
     // A server asks systemd whether the whole machine is shutting down.
     ("commands", &["isopod-cgroups"]),
     // The base image has one binary for its shell and its package manager.

@@ -29,6 +29,9 @@ fn main() -> ExitCode {
             .map_err(|error| error.to_string())
     });
 
+    #[cfg(feature = "engine")]
+    parts::probes().connect();
+
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
 
     // A command line that names a server runs there. Under another program's name, such as

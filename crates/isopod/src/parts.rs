@@ -1,8 +1,19 @@
 //! The table of parts. It feeds dispatch, `--help`, completion and the man pages.
 
 use isopod_command::Part;
-#[cfg(all(feature = "engine", not(feature = "operations")))]
-use isopod_status::main as status;
+
+/// Gives `Some` of an area's function if the area's cargo feature is enabled.
+#[cfg(feature = "engine")]
+macro_rules! if_enabled {
+    ($feature:literal, $function:path) => {
+        match () {
+            #[cfg(feature = $feature)]
+            () => Some($function),
+            #[cfg(not(feature = $feature))]
+            () => None,
+        }
+    };
+}
 
 /// The parts that the enabled cargo features include, in the order of `--help`.
 ///
@@ -53,10 +64,6 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "offers")]
     Part::new("agent", "Run the pods of one Kubernetes node", crate::mesos::main),
     #[cfg(feature = "cluster")]
-    Part::internal("up", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
-    #[cfg(feature = "cluster")]
-    Part::internal("down", isopod_kube_cli::command_main).when(isopod_kube_cli::names_manifests),
-    #[cfg(feature = "cluster")]
     Part::new(
         "move",
         "Move an application and its data between the engine and the cluster",
@@ -66,7 +73,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part::new("kubectl", "Manage a Kubernetes cluster, as kubectl does", isopod_kubectl::main)
         .links(&["kubectl"]),
     #[cfg(feature = "engine")]
-    Part::new("status", "Show every part that runs on this machine", status),
+    Part::new("status", "Show every part that runs on this machine", isopod_status::main),
     #[cfg(feature = "engine")]
     Part::new("log-level", "Show or change the log level of running daemons", isopod_status::main),
     #[cfg(all(feature = "engine", not(feature = "cluster")))]
@@ -202,10 +209,15 @@ fn backup(arguments: Vec<std::ffi::OsString>) -> i32 {
     isopod_backup::main(arguments)
 }
 
-/// Runs `status`, with a section for the site.
-#[cfg(feature = "operations")]
-fn status(arguments: Vec<std::ffi::OsString>) -> i32 {
-    isopod_status::main_with_site(arguments, isopod_site::status_part)
+/// Returns the examinations of `status` and `explain` that the enabled areas have.
+#[cfg(feature = "engine")]
+pub(crate) fn probes() -> isopod_status::Probes {
+    isopod_status::Probes {
+        site: if_enabled!("operations", isopod_site::status_part),
+        offers: if_enabled!("offers", isopod_offers_cli::examine),
+        host: if_enabled!("os", isopod_host::examine),
+        devbox: if_enabled!("devbox", isopod_devbox::examine),
+    }
 }
 
 /// Runs the engine. The registry runs inside its process, because it shares the engine's store.

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::Scope;
-use isopod_app_checkout::Provenance;
-use isopod_app_cluster::{Address, Deployed, Reach, UpRequest};
+use isopod_app_cluster::{Address, Deployed, MANIFEST_FLAGS, Reach, names_manifests};
 use isopod_app_commands::flags::scope;
 use isopod_app_server::place::{Effect, IfUnreachable, OnCluster, Search};
 use isopod_client::api::RemoveOptions;
 use isopod_client::api::apps::{Application, FORWARD_LABEL, Place, parent_of};
 use isopod_client::api::optional;
-use isopod_client::{Endpoint, PLAIN_PORT};
+use isopod_client::{Client, Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Error, Labeled, all_containers};
-use isopod_docker_cli::args::{Flag, Parsed};
+use isopod_docker_cli::args::{Flag, Parsed, reparse, spell};
 use isopod_docker_cli::output::is_broken_pipe;
 use isopod_docker_cli::session::{Exit, Session};
 use isopod_docker_types::ContainerSummary;
@@ -26,6 +26,28 @@ use super::project::{Existing, named};
 
 /// The internal part that a binary with the cluster has.
 pub const PART: &str = "kube-project";
+
+/// The flags of `up` and `down` that a compose project on a cluster takes beside [`MANIFEST_FLAGS`].
+const PROJECT_FLAGS: [&str; 18] = [
+    "accept",
+    "acme-server",
+    "backup",
+    "env-file",
+    "existing",
+    "file",
+    "profile",
+    "progress",
+    "project-directory",
+    "project-name",
+    "quiet-build",
+    "quiet-pull",
+    "registry",
+    "remove-orphans",
+    "scale",
+    "storage-class",
+    "volume-size",
+    "yes",
+];
 
 /// The place where a project runs.
 pub(super) enum Location {
@@ -207,14 +229,13 @@ fn whole(project: &Project) -> Existing {
     Existing { project: project.clone(), services: Vec::new(), is_by_name: false }
 }
 
-/// Returns the request for an `up` whose project is on the cluster.
+/// Returns the cluster that has the project of an `up`, if one does.
 pub(super) async fn follow_up(
     session: &Session,
     flags: &Parsed,
     project: &Project,
     is_create: bool,
-    provenance: &Provenance,
-) -> Result<Option<UpRequest>> {
+) -> Result<Option<Address>> {
     if flags.off("cluster") && !is_create {
         return_to_engine(session, flags, project).await?;
     }
@@ -223,8 +244,8 @@ pub(super) async fn follow_up(
         return Err(found.refusal("create", "use `up`"));
     }
 
-    refuse_others(flags, super::up::UP.flags, isopod_app_cluster::UP.flags)?;
-    UpRequest::new(found.deployed.address, flags, provenance.clone()).map(Some)
+    refuse_others(flags, super::up::UP.flags)?;
+    Ok(Some(found.deployed.address))
 }
 
 /// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.
@@ -358,9 +379,7 @@ pub(super) fn refuse(flags: &Parsed, names: &[&str]) -> Result<()> {
 fn may_be_a_nodes(endpoint: &Endpoint) -> bool {
     match endpoint {
         Endpoint::Unix(_) => {
-            let named = std::env::var("ISOPOD_HOST").ok();
-            let named = named.and_then(|host| Endpoint::parse(&host, PLAIN_PORT).ok());
-            *endpoint == named.unwrap_or_else(Endpoint::default_socket)
+            *endpoint == node_endpoint().unwrap_or_else(|_| Endpoint::default_socket())
         }
         Endpoint::Tcp(url) => {
             url.strip_prefix("ssh://").is_some_and(|it| !it.trim_end_matches('/').contains('/'))
@@ -368,18 +387,64 @@ fn may_be_a_nodes(endpoint: &Endpoint) -> bool {
     }
 }
 
-/// Fails if one of a command's flags is given that the cluster's form of the command lacks.
-pub(super) fn refuse_others(flags: &Parsed, own: &[&[Flag]], supported: &[&[Flag]]) -> Result<()> {
-    let names =
-        |tables: &[&[Flag]]| Vec::from_iter(tables.iter().copied().flatten().map(|it| it.long));
-    let supported = names(supported);
-    let mut others = names(own);
-    others.retain(|name| !supported.contains(name) && *name != "all-resources");
+/// Returns the flags of `up` or `down` that are given, and that a folder of manifests does not take.
+fn beyond_manifests(flags: &Parsed, tables: &[&[Flag]]) -> Vec<&'static str> {
+    let names = tables.iter().copied().flatten().map(|flag| flag.long);
+    names.filter(|name| flags.given(name) && !MANIFEST_FLAGS.contains(name)).collect()
+}
+
+/// Fails if a flag of `up` or `down` is given that a project on the cluster does not take.
+pub(super) fn refuse_others(flags: &Parsed, tables: &[&[Flag]]) -> Result<()> {
+    let mut others = beyond_manifests(flags, tables);
+    others.retain(|name| !PROJECT_FLAGS.contains(name) && *name != "all-resources");
 
     if flags.on("all-resources") {
         warn("--all-resources has no effect on a cluster");
     }
     refuse(flags, &others)
+}
+
+/// Fails if a flag is given that a folder of manifests does not take.
+pub(super) fn refuse_for_manifests(flags: &Parsed, tables: &[&[Flag]]) -> Result<()> {
+    match beyond_manifests(flags, tables).first() {
+        Some(name) => bail!("--{name} applies only to a compose project"),
+        None => Ok(()),
+    }
+}
+
+/// Adds `--cluster` to an `up` or `down` of a folder that has only manifests.
+pub(super) fn follow_manifests(
+    session: &Session,
+    flags: Parsed,
+    tables: &[&'static [Flag]],
+) -> Result<Parsed> {
+    let is_open = session.has_cluster_part && !flags.given("cluster");
+    if !is_open || !beyond_manifests(&flags, tables).is_empty() || !names_manifests(&flags.operands)
+    {
+        return Ok(flags);
+    }
+    let mut words = spell(&flags, tables);
+    words.push("--cluster".to_owned());
+    reparse(tables, &words, flags.operands.clone())
+}
+
+/// Returns the session for an `up --cluster`. Unless `--host` names a machine, it has the engine that a
+/// node of this machine uses, whatever Docker's variables say.
+pub(super) fn node_session(session: Rc<Session>) -> Result<Rc<Session>> {
+    if session.is_host_named {
+        return Ok(session);
+    }
+    let client = Client::new(node_endpoint()?, true, None);
+    let mut own = Session::new(session.program.clone(), client, session.config_directory().into());
+    own.has_cluster_part = session.has_cluster_part;
+    Ok(Rc::new(own))
+}
+
+fn node_endpoint() -> Result<Endpoint> {
+    match std::env::var("ISOPOD_HOST") {
+        Ok(host) if !host.is_empty() => Ok(Endpoint::parse(&host, PLAIN_PORT)?),
+        _ => Ok(Endpoint::default_socket()),
+    }
 }
 
 /// Returns the clusters that a command may use, if any.

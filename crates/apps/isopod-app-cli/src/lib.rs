@@ -58,6 +58,7 @@ pub const COMMANDS: &[&Command] = &[
     &up::CREATE,
     &promote::PROMOTE,
     &lifecycle::DOWN,
+    &lifecycle::COMPOSE_DOWN,
     &rollback::ROLLBACK,
     &plain::RELEASES,
     &plain::CHECKPOINTS,

@@ -36,8 +36,22 @@ pub(super) static STOP: Command = lifecycle::STOP
 pub(super) static RESTART: Command = lifecycle::RESTART
     .with_action(|session, flags| Box::pin(change_state(session, flags, lifecycle::restart)));
 
-pub(super) static DOWN: Command =
-    lifecycle::DOWN.with_action(|session, flags| Box::pin(down(session, flags)));
+pub(super) static DOWN: Command = Command {
+    names: &["down"],
+    details: "As `compose down`. A folder of Kubernetes manifests is deleted from the cluster, apart from \
+              persistent volumes, their claims and the namespaces that hold claims.",
+    ..lifecycle::DOWN.with_action(|session, flags| {
+        Box::pin(async move {
+            let flags = cluster::follow_manifests(&session, flags, DOWN.flags)?;
+            down(session, flags).await
+        })
+    })
+};
+
+pub(super) static COMPOSE_DOWN: Command = Command {
+    names: &["compose down"],
+    ..lifecycle::DOWN.with_action(|session, flags| Box::pin(down(session, flags)))
+};
 
 static REMOVE_FLAGS: &[Flag] = &[
     boolean("all", 'a', "Ignored: deprecated in docker compose"),
@@ -155,7 +169,7 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => flags,
     };
     if is_cluster_requested(&flags)? {
-        cluster::refuse_others(&flags, DOWN.flags, isopod_app_cluster::DOWN.flags)?;
+        cluster::refuse_others(&flags, DOWN.flags)?;
         let address = cluster::address(&session, &flags)?;
         return cluster::run(isopod_app_cluster::down(&address, &flags)).await;
     }

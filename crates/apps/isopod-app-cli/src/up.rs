@@ -8,7 +8,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::Change;
 use isopod_app_checkout::{Lineage, Provenance, Upload};
-use isopod_app_cluster::UpRequest;
+use isopod_app_cluster::{Address, UpRequest};
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN,
     IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT, PROJECT_WITH_SHORT_FORMS, REHEARSE, TIMEOUT, WAITING,
@@ -100,9 +100,9 @@ pub(super) static UP: Command = Command {
               and pulls what is missing, and starts services in the order of their dependencies. \
               Unchanged containers are left alone. With -d or --wait, the engine runs the release: \
               it goes on if this command is interrupted, and returns to the last good release if \
-              it fails. With --cluster, the project runs on the cluster instead: see \
-              `up --cluster --help`. With --host ssh://USER@HOST or a Git URL, --build and --wait \
-              are implied.",
+              it fails. With --host ssh://USER@HOST, --cluster or a Git URL, --build and --wait are \
+              implied. A folder of Kubernetes manifests runs on the cluster, and an image is built if a \
+              folder with its name holds a Dockerfile. The local cluster is started if needed.",
     examples: &[
         ("up -d", "Start the project in the current directory in the background"),
         ("up -d --wait shop", "Start the project in shop/ and wait until it is healthy"),
@@ -110,7 +110,8 @@ pub(super) static UP: Command = Command {
         ("up --watch-git https://example.com/shop.git#main", "Deploy each commit of a branch"),
         ("up -p shop - <shop.tar", "Deploy a project from a tar archive, as over ssh"),
         ("up --wait --backup", "Save the data first, for `rollback --data`"),
-        ("up --dry-run", "Print the plan"),
+        ("up --cluster", "Run the project on the cluster"),
+        ("up --dry-run", "Print the plan, or with --cluster the manifests"),
         ("up -d --scale web=3", "Run three replicas of a service"),
     ],
     flags: UP_TABLES,
@@ -211,7 +212,16 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
     let checkout = Checkout::of(&session, &flags)?;
-    install::ensure_engine(&session, &flags).await?;
+    let flags = match mode {
+        Mode::Release => cluster::follow_manifests(&session, flags, UP.flags)?,
+        Mode::Compose | Mode::Create => flags,
+    };
+    let session = if flags.on("cluster") { cluster::node_session(session)? } else { session };
+
+    // A cluster's user need have no right to the engine.
+    if !flags.on("cluster") || flags.on("install") {
+        install::ensure_engine(&session, &flags).await?;
+    }
     let mut words = spell(&flags, UP.flags);
     words.retain(|word| word.split('=').next() != Some("--install"));
     let flags = reparse(UP.flags, &words, flags.operands.clone())?;
@@ -324,34 +334,35 @@ pub(super) async fn deploy(
         return run(session, flags, mode, origin).await;
     }
 
-    cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
+    let address = cluster::address(&session, &flags)?;
+    // Only a user's own files and an administrator's push may be manifests.
+    let may_be_manifests = origin.upload().is_none() && origin.checked_variables().is_none();
+    if may_be_manifests && !isopod_app_cluster::names_project(&flags) {
+        cluster::refuse_for_manifests(&flags, UP.flags)?;
+        return cluster::run(isopod_app_cluster::apply_manifests(&address, &flags)).await;
+    }
+
+    cluster::refuse_others(&flags, UP.flags)?;
     // The cluster's code reads the files again, which a pipe does not allow.
     let named = [flags.list("file"), flags.list("env-file")].concat();
     if origin.makes_passwords(mode) && named.iter().all(|path| Path::new(path).is_file()) {
         passwords::generate(&session, &flags, &origin.read_files(&flags), origin.releaser())
             .await?;
     }
-    let address = cluster::address(&session, &flags)?;
-    // Only a user's own files and an administrator's push may be manifests.
-    if origin.upload().is_none() && origin.checked_variables().is_none() {
-        return cluster::run(isopod_app_cluster::up(&address, &flags, origin.provenance())).await;
-    }
-    let request = UpRequest::new(address, &flags, origin.provenance())?;
-    run_on_cluster(session, flags, request, origin).await
+    run_on_cluster(session, flags, address, origin).await
 }
 
 async fn run_on_cluster(
     session: Rc<Session>,
     flags: Parsed,
-    request: UpRequest,
+    address: Address,
     origin: Origin<'_>,
 ) -> Result<i32> {
-    let mut request = request.checked_with(origin.checked_variables());
-    // The usual builder loads the files again, with variables that may have changed since the checks.
-    if origin.upload().is_some() || origin.checked_variables().is_some() {
-        request = request.built_by(Box::new(ClusterBuilder { session, flags }));
-    }
-    cluster::run(isopod_app_cluster::deploy(&request)).await
+    let own_flags = Parsed::with_operands(&flags, Vec::new());
+    let builder = Box::new(ClusterBuilder { session, flags: own_flags });
+    let request = UpRequest::new(address, &flags, origin.provenance(), builder);
+    cluster::run(isopod_app_cluster::deploy(&request.checked_with(origin.checked_variables())))
+        .await
 }
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
@@ -391,7 +402,6 @@ async fn run(
     origin: Origin<'_>,
 ) -> Result<i32> {
     let checkout = origin.sent().map(|it| it.tree);
-    let provenance = origin.provenance();
 
     let mut files = origin.read_files(&flags);
     // Only a release is reviewed. An engine that does not answer is reported once the files have loaded.
@@ -430,10 +440,9 @@ async fn run(
     if let Some(name) = name
         && (read.is_ok() || may_be_on_cluster)
     {
-        let followed =
-            cluster::follow_up(&session, &flags, &named(name), is_create, &provenance).await;
+        let followed = cluster::follow_up(&session, &flags, &named(name), is_create).await;
         match followed {
-            Ok(Some(request)) => return run_on_cluster(session, flags, request, origin).await,
+            Ok(Some(address)) => return run_on_cluster(session, flags, address, origin).await,
             // A fault of the files is the better message.
             Err(error) if read.is_ok() => return Err(error),
             Ok(None) | Err(_) => {}

@@ -1,24 +1,19 @@
-//! `isopod up` and `isopod down` on a cluster: a folder of manifests, or a compose project.
+//! `isopod up` and `isopod down` for a folder of manifests.
 
-use std::ffi::OsString;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_checkout::Provenance;
 use isopod_command::output::stdout;
-use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, list, text, typed};
-use isopod_compose_executor::git::GitSource;
+use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_kube_client::{Client, Discovery, Object, Patch, Query, Resource};
 use serde_json::{Value, json};
 
 use crate::engine::Engine;
 use crate::manifests::{self, Folder, Manifest};
 use crate::server::{self, Connection, Policy};
-use crate::{
-    Action, Address, MANAGER, UpRequest, block_on, causes, compose, images, readiness, wait_timeout,
-};
+use crate::{Address, MANAGER, causes, compose, images, readiness, wait_timeout};
 
 /// How often, 100 ms apart, discovery is asked for a kind whose CRD was just applied.
 const DISCOVERY_TRIES: u32 = 30;
@@ -34,78 +29,27 @@ pub(crate) const FLAGS: &[Flag] = &[
         "Namespace of objects that name none (default for compose: the project's name)",
     ),
 ];
-const UP_FLAGS: &[Flag] = &[
-    boolean("detach", 'd', "Ignored: pods always run in the background"),
-    boolean(
-        "dry-run",
-        ' ',
-        "Print what would be built and applied, or a compose project's manifests",
-    ),
-    boolean("no-build", ' ', "Do not build images"),
-    boolean("wait", ' ', "Ignored: the command always waits"),
-    typed("wait-timeout", ' ', "uint16", "Seconds to wait for the workloads").default("300"),
+
+/// The flags of `up` and `down` that a folder of manifests takes.
+pub const MANIFEST_FLAGS: [&str; 13] = [
+    "build",
+    "cluster",
+    "context",
+    "detach",
+    "dry-run",
+    "host",
+    "kubeconfig",
+    "namespace",
+    "no-build",
+    "now",
+    "volumes",
+    "wait",
+    "wait-timeout",
 ];
-const DOWN_FLAGS: &[Flag] = &[
-    list("accept", ' ', "Consent to a loss that the server has named, as CLASS:NAME (repeatable)"),
-    boolean("dry-run", ' ', "Print what would be deleted"),
-    boolean("now", ' ', "On a server, delete the data at once, and keep nothing in the trash"),
-    boolean("volumes", 'v', "Also delete persistent volumes, with their data"),
-];
 
-/// `isopod up`, for manifests or with `--cluster`.
-pub static UP: Action = Action {
-    names: &["up"],
-    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
-    summary: "Run a folder of Kubernetes manifests, or a compose project, on a cluster",
-    details: "For manifests, an image is built if a folder with its name holds a Dockerfile. Each \
-        field of a compose file that does not carry over gets a warning. The local cluster is \
-        started if needed.",
-    examples: &[
-        ("up shop", "Run the manifests in shop/"),
-        ("up --cluster", "Run the compose project in the current directory"),
-        ("up --cluster --host ssh://me@server", "Build it here, and run it on a server's cluster"),
-        ("up --cluster --dry-run", "Print its manifests"),
-    ],
-    flags: &[FLAGS, UP_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS],
-    operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(up(&Address::from_flags(&flags)?, &flags, Provenance::Checkout)),
-    ..Action::DEFAULT
-};
-
-/// `isopod down`, for manifests or with `--cluster`.
-pub static DOWN: Action = Action {
-    names: &["down"],
-    usage: "[OPTIONS] [DIR]\n--cluster [OPTIONS] [DIR] [SERVICE...]",
-    summary: "Delete a folder of Kubernetes manifests, or a compose project, from a cluster",
-    details: "Persistent volumes, their claims and the namespaces that hold claims stay.",
-    examples: &[("down --volumes shop", "Delete the application in shop/ and its data")],
-    flags: &[FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS],
-    operands: Operands::AtLeast(0),
-    run: |(), flags| block_on(down(&Address::from_flags(&flags)?, &flags)),
-    ..Action::DEFAULT
-};
-
-/// Returns whether the words after `up` or `down` mean the cluster, not the engine.
-///
-/// The engine's command line checks out a Git URL or unpacks standard input, and comes back with its directory.
-pub fn names_manifests(words: &[OsString]) -> bool {
-    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into()).collect();
-    let parse = |tables: &[&'static [Flag]]| {
-        isopod_command::parse(Syntax::new(Dialect::Pflag), tables, &words, true)
-    };
-
-    let all = parse(&[FLAGS, UP_FLAGS, DOWN_FLAGS, compose::PROJECT_FLAGS, compose::UP_FLAGS]);
-    let is_git = |operand: &String| operand == "-" || GitSource::parse(operand).is_some();
-    if all.is_ok_and(|flags| flags.operands.first().is_some_and(is_git))
-        || words.iter().any(|word| word.starts_with("--watch-git"))
-    {
-        return false;
-    }
-
-    words.iter().any(|word| word == "--cluster")
-        || parse(&[FLAGS, UP_FLAGS, DOWN_FLAGS]).is_ok_and(|flags| {
-            flags.operands.len() < 2 && manifests::is_only_manifests(flags.operands.first())
-        })
+/// Returns whether the operands of an `up` or `down` without `--cluster` name a folder of manifests.
+pub fn names_manifests(operands: &[String]) -> bool {
+    operands.len() < 2 && manifests::is_only_manifests(operands.first())
 }
 
 /// Returns the namespace of the manifests that name none.
@@ -114,19 +58,11 @@ fn default_namespace<'a>(flags: &'a Parsed, connection: &'a Connection) -> &'a s
 }
 
 fn folder(flags: &Parsed) -> Result<Folder> {
-    if let Some(flag) =
-        compose::UP_FLAGS.iter().find(|it| it.long != "build" && flags.given(it.long))
-    {
-        bail!("--{} applies only to a compose project", flag.long);
-    }
     Folder::read(Path::new(flags.operands.first().map_or(".", String::as_str)))
 }
 
-/// Runs `up --cluster`, for manifests or a compose project.
-pub async fn up(address: &Address, flags: &Parsed, provenance: Provenance) -> Result<()> {
-    if compose::is_meant(flags) {
-        return compose::deploy(&UpRequest::new(address.clone(), flags, provenance)?).await;
-    }
+/// Builds the images of a folder of manifests, applies it, and waits for its workloads.
+pub async fn apply_manifests(address: &Address, flags: &Parsed) -> Result<()> {
     let mut folder = folder(flags)?;
     let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
     if flags.on("dry-run") {
@@ -144,7 +80,7 @@ pub async fn up(address: &Address, flags: &Parsed, provenance: Provenance) -> Re
     let namespace = default_namespace(flags, &connection);
     let engine = Engine::of(address)?;
     for build in &builds {
-        let id = build.run(&engine)?;
+        let id = build.run(&engine).await?;
         for manifest in &mut folder.manifests {
             images::pin(&mut manifest.object, &build.image, &id);
         }
@@ -201,7 +137,7 @@ async fn await_resource(
 
 /// Runs `down --cluster`, for manifests or a compose project.
 pub async fn down(address: &Address, flags: &Parsed) -> Result<()> {
-    if compose::is_meant(flags) {
+    if compose::names_project(flags) {
         return compose::down(address, flags).await;
     }
     let folder = folder(flags)?;

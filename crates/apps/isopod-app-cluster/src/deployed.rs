@@ -20,7 +20,7 @@ use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use crate::compose::release::{self, Request, Rollback, VariableChange};
-use crate::compose::removal::{self, Removal, Volumes};
+use crate::compose::removal::{self, Removal};
 use crate::compose::{self, History, rollout, variables, warn};
 use crate::engine::Engine;
 use crate::lifecycle::view;
@@ -153,19 +153,10 @@ impl Deployed {
         Ok(Survey { listing, container_ids, is_moving })
     }
 
-    /// Deletes the named services, or all of them. The volumes stay.
-    pub async fn remove(
-        &self,
-        named: &[String],
-        is_dry_run: bool,
-        skips_trash: bool,
-        accepted: &BTreeSet<String>,
-    ) -> Result<()> {
+    /// Deletes the named services, or all of them, whatever a compose file declares.
+    pub async fn remove(&self, removal: Removal<'_>) -> Result<()> {
         let name = Some(self.name.clone());
         let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
-        let volumes = Volumes::Keep { flags: "--cluster --volumes" };
-        let removal =
-            Removal { named, is_dry_run, volumes, skips_trash, accepted: accepted.clone() };
         removal::remove(&self.connection.client, &project, &self.query, removal).await
     }
 

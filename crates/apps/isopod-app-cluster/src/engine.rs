@@ -139,14 +139,17 @@ impl Engine {
     }
 
     /// Returns a command of this binary for the engine, without its arguments.
-    pub(super) fn command(&self) -> Result<Command> {
+    fn command(&self) -> Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(self.named.iter().map(|endpoint| format!("--host={endpoint}")));
         Ok(command)
     }
 
     /// Runs a command against the engine, and returns whether it has succeeded.
-    pub(super) fn run(&self, words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<bool> {
+    pub(super) fn run<W: Into<OsString>>(
+        &self,
+        words: impl IntoIterator<Item = W>,
+    ) -> Result<bool> {
         let mut command = self.command()?;
         command.args(words.into_iter().map(Into::into));
         succeeds(command)

@@ -1,8 +1,8 @@
 //! Builds the images that manifests name, from folders of the same name.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use isopod_kube_client::Object;
@@ -20,23 +20,14 @@ pub(super) struct Build {
 
 impl Build {
     /// Builds the image on the engine, and returns its ID.
-    pub(super) fn run(&self, engine: &Engine) -> Result<String> {
-        let mut build = engine.command()?;
-        let status = build
-            .arg("build")
-            .arg(format!("--tag={}", self.image))
-            .arg("--")
-            .arg(&self.context)
-            .status()?;
-        ensure!(status.success(), "cannot build {} from {}", self.image, self.context.display());
-        let mut inspect = engine.command()?;
-        inspect
-            .args(["image", "inspect", "--format={{.Id}}", "--", &self.image])
-            .stderr(Stdio::inherit());
-        let id = String::from_utf8(inspect.output()?.stdout)?.trim().to_owned();
-        Some(id)
-            .filter(|id| !id.is_empty())
-            .with_context(|| format!("the image {} is gone", self.image))
+    pub(super) async fn run(&self, engine: &Engine) -> Result<String> {
+        let Self { image, context } = self;
+        let words = ["build".into(), format!("--tag={image}").into(), "--".into(), context.into()];
+        let has_built = engine.run::<OsString>(words)?;
+        ensure!(has_built, "cannot build {image} from {}", context.display());
+
+        let built = engine.client.images().inspect(image).await;
+        Ok(built.with_context(|| format!("the image {image} is gone"))?.id)
     }
 }
 

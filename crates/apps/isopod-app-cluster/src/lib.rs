@@ -3,7 +3,7 @@
 //! It reaches the cluster only through the Kubernetes API.
 //!
 //! ```
-//! assert!(isopod_app_cluster::names_manifests(&["--cluster".into()]));
+//! assert!(!isopod_app_cluster::names_manifests(&["web".into(), "db".into()]));
 //! ```
 
 mod address;
@@ -44,16 +44,16 @@ use isopod_kube_client::Client;
 
 pub use address::Address;
 use commands::FLAGS;
-pub use commands::names_manifests;
-pub use commands::{DOWN, UP, down, up};
+pub use commands::{MANIFEST_FLAGS, apply_manifests, down, names_manifests};
 pub use compose::backups;
 pub use compose::copies::run_migrations;
 pub use compose::pushes::share_pushes;
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
+pub use compose::removal::{Removal, Volumes};
 pub use compose::timeline;
 pub use compose::trash;
 pub use compose::upkeep::run_upkeep;
-pub use compose::{Builder, Built, UpRequest, deploy};
+pub use compose::{Builder, Built, UpRequest, deploy, names_project};
 pub use conceal::conceal;
 pub use deployed::{Deployed, Reach, Survey};
 pub use exec::Exec;

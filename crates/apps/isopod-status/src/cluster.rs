@@ -1,109 +1,40 @@
-//! The cluster's part of `status` and `explain`.
+//! The part `cluster` of `status`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use isopod_app_cluster::{Address, BlockedIngress, Overview, WorkloadVerdict};
+use anyhow::{Result, ensure};
+use isopod_app_cluster::{BlockedIngress, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
-use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Certificate, Problem};
+use isopod_kube_client::{Query, default_data_directory};
+use isopod_kube_diagnosis::Coverage;
+use isopod_kube_operations::health::{self, Health};
+use isopod_kube_operations::objects;
+use isopod_kube_operations::status::Members;
+use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::object_name;
-use isopod_yaml::lenient::{items, text};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::parts::{ask, ask_json, ask_within, daemon};
+use crate::block_on;
+use crate::cluster_access::{Cluster, address, data_directory, in_time, kubeconfig};
+use crate::parts::{TIMEOUT, daemon};
 use crate::processes::Process;
 use crate::status::{Fault, Report, State, Subject, count};
 
-/// The flags of `explain` that choose a cluster.
-pub(crate) const CONNECTION_FLAGS: [&str; 3] = ["kubeconfig", "context", "namespace"];
-/// The time for a diagnosis, which may read the logs of many pods.
-const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for judging the applications, each of whose sites may take 8 s to fail.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBLEM_CHARACTERS_MAX: usize = 200;
 /// Leaves out the pods through which isopod makes a node fetch an image. They are never ready.
-const WITHOUT_IMAGE_PROBES: &str = "--selector=!isopod.io/image-probe";
+const WITHOUT_IMAGE_PROBES: &str = "!isopod.io/image-probe";
 
 /// The pods that are ready, and all that should be.
 #[derive(Serialize)]
 struct PodCount {
     ready: usize,
     total: usize,
-}
-
-fn default_directory() -> PathBuf {
-    let is_root = rustix::process::geteuid().is_root();
-    let own = if is_root { None } else { isopod_base::user_places::data_directory() };
-    own.unwrap_or_else(|| "/var/lib".into()).join("isopod/cluster")
-}
-
-/// Returns whether `isopod kubectl` would find a cluster to ask. A file that this user cannot reach
-/// counts as absent, since `kubectl` could not read it either.
-pub(crate) fn has_kubeconfig() -> bool {
-    std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty())
-        || default_directory().join("kubeconfig").exists()
-        || std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists())
-}
-
-fn data_directory(server: &Process) -> PathBuf {
-    server.flag("--data-dir").map_or_else(default_directory, |path| server.path(path))
-}
-
-fn kubeconfig(server: &Process) -> PathBuf {
-    let written = server.flag("--write-kubeconfig").map(|path| server.path(path));
-    written.unwrap_or_else(|| data_directory(server).join("kubeconfig"))
-}
-
-/// Returns the flag that names a running server's own kubeconfig.
-pub(crate) fn kubeconfig_flag(server: &Process) -> String {
-    format!("--kubeconfig={}", kubeconfig(server).display())
-}
-
-/// Runs a diagnosis in the cluster that `isopod kubectl` would use, or else in the local server's.
-/// Returns `None` if there is neither.
-pub(crate) fn diagnose(
-    flags: &Parsed,
-    operands: &[String],
-) -> Result<Option<isopod_diagnosis::Report>> {
-    let Some(words) = connection_words(flags) else { return Ok(None) };
-
-    let command = ["kube-report", "--request-timeout=30s"].into_iter();
-    let words = Vec::from_iter(command.chain(words.iter().chain(operands).map(String::as_str)));
-    Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
-}
-
-/// Returns the certificate of the private CA of the cluster that [`connection_words`] selects.
-///
-/// Any failure gives `None`. The CA may be absent or unreadable for this user, and without it a
-/// site's certificate merely stays untrusted.
-pub(crate) fn private_ca(flags: &Parsed) -> Option<String> {
-    let connection = connection_words(flags)?;
-
-    let mut words =
-        vec!["kubectl", "get", "configmap", "local-ca", r"--output=jsonpath={.data.ca\.crt}"];
-    words.extend(connection.iter().map(String::as_str));
-    words.push("--namespace=isopod-certificates");
-    ask(&words).ok()
-}
-
-/// Returns the user's connection flags, plus the local server's kubeconfig if the user has none.
-/// Returns `None` if nothing names a cluster.
-pub(crate) fn connection_words(flags: &Parsed) -> Option<Vec<String>> {
-    let given =
-        CONNECTION_FLAGS.iter().filter_map(|name| Some(format!("--{name}={}", flags.get(name)?)));
-    let mut words = Vec::from_iter(given);
-    if !has_kubeconfig() && !flags.given("kubeconfig") {
-        match Process::all().iter().find(|process| process.runs("server")) {
-            Some(server) => words.push(kubeconfig_flag(server)),
-            None if words.is_empty() => return None,
-            None => {}
-        }
-    }
-    Some(words)
 }
 
 /// Reports only this machine's share of the cluster: its process, its directory and its firewall.
@@ -125,7 +56,7 @@ fn with_firewall(mut report: Report, all: &[Process]) -> Report {
     }
     let Some(server) = all.iter().find(|it| it.runs("server")) else { return report };
 
-    match in_time(BlockedIngress::find_at(&address(server))) {
+    match block_on(in_time(OVERVIEW_TIMEOUT, BlockedIngress::find_at(&address(server)))) {
         Ok(None) => {}
         Ok(Some(blocked)) => {
             report.state = State::Degraded;
@@ -143,35 +74,37 @@ fn with_firewall(mut report: Report, all: &[Process]) -> Report {
 /// Reports the cluster-wide state, which is the same from every server.
 pub(crate) fn report(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else { return node_report(all) };
-    let flag = kubeconfig_flag(server);
-    let mut status = match ask_json(&["cluster", "status", "-o", "json", &flag]) {
-        Ok(status) => status,
-        Err(error) => {
-            let cause = match server.is_accessible() {
-                true => error.to_string(),
-                false => "it belongs to another user; use sudo".to_owned(),
-            };
-            let summary = format!("server (process {}): {cause}", server.pid);
-            return Report::new("cluster", State::Unknown, summary);
-        }
-    };
+    block_on(examine(server)).unwrap_or_else(|error| {
+        let cause = match server.is_accessible() {
+            true => isopod_base::chain(error.as_ref()).to_string(),
+            false => "it belongs to another user; use sudo".to_owned(),
+        };
+        Report::new("cluster", State::Unknown, format!("server (process {}): {cause}", server.pid))
+    })
+}
 
-    let mut faults = Vec::from_iter(items(&status["problems"]).iter().map(own_fault));
-    let certificates = examine_workloads(server, &mut faults);
-    blame_lost_machines(&mut faults);
-    let pods = count_pods(&flag);
+async fn examine(server: &Process) -> Result<Report> {
+    let cluster = Cluster::open(&address(server))?;
+    let client = cluster.client();
+    let health = async { Ok(Health::examine(client, Members::fetch(client).await?).await?) };
+    let health = in_time(TIMEOUT, health).await?;
 
-    let summary = summarize(&status, &pods);
+    let mut faults = Vec::new();
+    let (certificates, pods) =
+        tokio::join!(examine_workloads(&cluster, server, &mut faults), count_pods(&cluster));
+    let faults = blame_lost_machines(&health.problems, faults);
+
+    let mut details = health.to_json();
     // If the count has failed, the field is null and the summary gives the cause.
-    status["pods"] = json!(pods.ok());
-    let mut advice = Vec::from_iter(items(&status["advice"]).iter().map(|it| text(it).to_owned()));
-    if items(&status["servers"]).len() == 2 {
-        advice.push("two servers stop when either fails: isopod cluster add".to_owned());
-    }
-    advice.extend(upgrade_note(&status["upgrade"]));
+    details["pods"] = json!(pods.as_ref().ok());
+    let mut report = Report::running("cluster", summarize(&health, &pods), faults, details);
 
-    let mut report = Report::running("cluster", summary, faults, status);
-    report.notes.extend(advice);
+    report.notes.extend(health.advice());
+    if health.members.servers.len() == 2 {
+        report.notes.push("two servers stop when either fails: isopod cluster add".to_owned());
+    }
+    let upgrade = health.upgrade_note().filter(|_| health.is_upgrading());
+    report.notes.extend(upgrade.map(|note| format!("upgrade to {note}")));
     report.directories.push(data_directory(server));
     match certificates {
         Ok(certificates) => report.certificates = certificates,
@@ -183,17 +116,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
             }
         }
     }
-    report
-}
-
-/// Describes an upgrade that is under way. `upgrade` is that field of `cluster status`.
-fn upgrade_note(upgrade: &Value) -> Option<String> {
-    let state = match text(&upgrade["phase"]) {
-        "upgrading" => format!("{} of {} machines are done", upgrade["done"], upgrade["total"]),
-        "rolling-back" => "its rollback is unfinished".to_owned(),
-        _ => return None,
-    };
-    Some(format!("upgrade to {}: {state}", text(&upgrade["target"])))
+    Ok(report)
 }
 
 /// Reports a machine on which no server runs.
@@ -208,37 +131,46 @@ fn node_report(all: &[Process]) -> Report {
     crate::pods::unattended().unwrap_or_else(|| Report::stopped("cluster"))
 }
 
-/// Translates a problem of `cluster status`.
-fn own_fault(problem: &Value) -> Fault {
-    let line = text(problem);
-    // The line about replicated volumes reads "VOLUMES have one copy, …", and its end changes while
-    // the standby catches up. Only its start is the key, so that it remains a single fault.
-    let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
-    let incident = line.contains(" have one copy").then(|| key.to_owned());
-    Fault { incident, ..Fault::new(key, line.to_owned()) }
-}
-
-/// Makes one incident of a lost machine and of the outages that begin with it.
-fn blame_lost_machines(faults: &mut [Fault]) {
-    // The wordings are those of `cluster status`.
-    let loss_of = |fault: &Fault| {
-        let server = fault.key.strip_prefix("server ").and_then(|it| it.strip_suffix(" is down"));
-        let node = fault.key.strip_prefix("node ").and_then(|it| it.strip_suffix(" is not Ready"));
-        server.or(node).map(|name| format!("loss of {name}"))
+/// Returns the faults of the machines, and then `others`. A lost machine and the outages that begin
+/// with it make one incident.
+fn blame_lost_machines(problems: &[health::Problem], others: Vec<Fault>) -> Vec<Fault> {
+    let loss_of = |problem: &health::Problem| match problem {
+        health::Problem::ServerDown(name) | health::Problem::NodeNotReady(name) => {
+            Some(format!("loss of {name}"))
+        }
+        health::Problem::NoQuorum | health::Problem::Volumes(_) => None,
     };
-    let Some(first) = faults.iter().find_map(loss_of) else { return };
-    for fault in faults {
-        fault.incident = loss_of(fault).or_else(|| fault.incident.as_ref().map(|_| first.clone()));
-    }
+    let first_loss = problems.iter().find_map(loss_of);
+    let blame = |fault: Fault| match &first_loss {
+        Some(loss) if fault.incident.is_some() => fault.of_incident(loss),
+        _ => fault,
+    };
+
+    let translate = |problem: &health::Problem| {
+        let line = problem.to_string();
+        // The end of "VOLUMES have one copy, …" changes while the standby catches up. Only its start
+        // is the key, so that it remains a single fault.
+        match (loss_of(problem), line.split_once(" have one copy")) {
+            (Some(loss), _) => Fault::plain(line).of_incident(loss),
+            (None, Some((volumes, _))) => {
+                blame(Fault::new(volumes, line.clone()).of_incident(volumes))
+            }
+            (None, None) => Fault::plain(line),
+        }
+    };
+    problems.iter().map(translate).chain(others.into_iter().map(blame)).collect()
 }
 
 /// Adds the faults of workloads, jobs and releases, and returns the certificates of Ingresses.
 /// The faults that were found before a failure stay.
-fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Certificate>> {
-    let json = ask(&["kube-report", "--brief", &kubeconfig_flag(server)])?;
-    let mut survey: isopod_diagnosis::Report = serde_json::from_str(&json)?;
+async fn examine_workloads(
+    cluster: &Cluster,
+    server: &Process,
+    faults: &mut Vec<Fault>,
+) -> Result<Vec<Certificate>> {
+    let mut survey = cluster.diagnose(None, Coverage::Availability).await?;
 
-    let overview = in_time(Overview::read(&address(server)));
+    let overview = in_time(OVERVIEW_TIMEOUT, Overview::read(&address(server))).await;
     // The diagnosis is worth reporting even without the verdicts.
     for verdict in overview.iter().flat_map(|it| &it.verdicts) {
         apply_verdict(&mut survey.problems, verdict);
@@ -271,28 +203,15 @@ fn with_failures(
     certificates
 }
 
-/// Returns the line about servers, nodes and pods. `status` is the output of `cluster status`.
-fn summarize(status: &Value, pods: &Result<PodCount>) -> String {
-    let servers = count(items(&status["servers"]).len(), "server");
-    let nodes = items(&status["nodes"]);
-    let ready_nodes = nodes.iter().filter(|node| node["ready"] == true).count();
+/// Returns the line about servers, nodes and pods.
+fn summarize(Health { members, nodes, .. }: &Health, pods: &Result<PodCount>) -> String {
+    let servers = count(members.servers.len(), "server");
+    let ready_nodes = nodes.iter().filter(|node| node.ready).count();
     let pods = match pods {
         Ok(PodCount { ready, total }) => format!("{ready} of {} ready", count(*total, "pod")),
         Err(error) => format!("its pods cannot be counted: {error}"),
     };
     format!("{servers}, {ready_nodes} of {} ready, {pods}", count(nodes.len(), "node"))
-}
-
-fn address(server: &Process) -> Address {
-    let kubeconfig = Some(kubeconfig(server).display().to_string());
-    Address { kubeconfig, ..Address::default() }
-}
-
-fn in_time<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
-    crate::block_on(async {
-        let read = tokio::time::timeout(OVERVIEW_TIMEOUT, request).await;
-        read.ok().with_context(|| format!("no answer within {} s", OVERVIEW_TIMEOUT.as_secs()))?
-    })
 }
 
 /// Makes the diagnosis of a workload agree with the verdict by which releases are judged.
@@ -350,7 +269,7 @@ fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
 /// Returns the flag that an advised command needs if the user's default is another kubeconfig.
 fn advised_flag(kubeconfig: &Path) -> String {
     let named = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
-    let default = named.map_or_else(|| default_directory().join("kubeconfig"), PathBuf::from);
+    let default = named.map_or_else(|| default_data_directory().join("kubeconfig"), PathBuf::from);
     if default == kubeconfig {
         return String::new();
     }
@@ -399,26 +318,19 @@ fn outage_on_cluster(Subject { application, namespace }: &Subject) -> String {
     format!("outage of {application} in {}", namespace.as_deref().unwrap_or_default())
 }
 
-fn count_pods(flag: &str) -> Result<PodCount> {
-    let active = "--field-selector=status.phase!=Succeeded,status.phase!=Failed";
-    // For the pods of a lost node, the column READY keeps its last value. Only the condition Ready
-    // is updated, so that is what counts.
-    let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
-    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, WITHOUT_IMAGE_PROBES, flag])?;
+async fn count_pods(cluster: &Cluster) -> Result<PodCount> {
+    let query = Query { labels: WITHOUT_IMAGE_PROBES.to_owned(), ..Query::default() };
+    let list = async { Ok(objects::list::<Pod>(cluster.client(), &query).await?) };
+    let mut pods = in_time(TIMEOUT, list).await?;
 
-    let mut pods = PodCount { ready: 0, total: 0 };
-    for (ready, deleted_at) in lines.lines().filter_map(|line| line.split_once(',')) {
-        // A pod that is terminating is not meant to be ready.
-        if deleted_at.is_empty() {
-            pods.total += 1;
-            pods.ready += usize::from(ready == "True");
-        }
-    }
-    Ok(pods)
+    pods.retain(Pod::is_active);
+    Ok(PodCount { ready: pods.iter().filter(|pod| pod.is_ready()).count(), total: pods.len() })
 }
 
 #[cfg(test)]
 mod tests {
+    use isopod_kube_operations::status::Node;
+
     use super::*;
 
     #[test]
@@ -450,22 +362,17 @@ mod tests {
             survey.problems.push(Problem { namespace: "a".into(), subject: subject.into(), ..own });
         }
 
+        let down = |name: &str| health::Problem::ServerDown(name.into());
+        let unready = |name: &str| health::Problem::NodeNotReady(name.into());
+        let one_copy = health::Problem::Volumes("a/data have one copy".into());
         for (own, expected) in [
-            (&[][..], &["a/deployment/other", "a/statefulset/db"][..]),
-            (
-                &["server b is down", "node b is not Ready", "a/data have one copy"],
-                &["node b is not Ready"],
-            ),
-            (
-                &["node b is not Ready", "node c is not Ready"],
-                &["node b is not Ready", "node c is not Ready"],
-            ),
+            (vec![], &["a/deployment/other", "a/statefulset/db"][..]),
+            (vec![down("b"), unready("b"), one_copy], &["node b is not Ready"]),
+            (vec![unready("b"), unready("c")], &["node b is not Ready", "node c is not Ready"]),
         ] {
-            let mut faults = Vec::from_iter(own.iter().map(|line| own_fault(&json!(line))));
-            faults.extend(workload_faults(&survey, &[&shop], ""));
-            blame_lost_machines(&mut faults);
+            let faults = blame_lost_machines(&own, workload_faults(&survey, &[&shop], ""));
 
-            let reports = [Report::running("cluster", String::new(), faults, Value::Null)];
+            let reports = [Report::running("cluster", String::new(), faults, json!(null))];
             let due = crate::monitor::Ledger::default().observe(&reports, 0, 0);
             assert_eq!(
                 Vec::from_iter(due.iter().map(|alert| json!(alert)["key"].clone())),
@@ -495,24 +402,15 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unfinished_upgrade_is_noted() {
-        for (phase, expected) in
-            [("upgrading", Some("upgrade to 2.0: 1 of 3 machines are done")), ("complete", None)]
-        {
-            let upgrade = json!({"phase": phase, "target": "2.0", "done": 1, "total": 3});
-            assert_eq!(upgrade_note(&upgrade).as_deref(), expected);
-        }
-    }
-
-    #[test]
     fn pods_that_cannot_be_counted_are_not_zero() {
-        let status = json!({"servers": [{}], "nodes": [{"ready": true}, {"ready": false}]});
+        let nodes = [true, false].map(|ready| Node { ready, ..Node::default() }).into();
+        let health = Health { nodes, ..Health::default() };
         for (pods, expected) in [
             (Ok(PodCount { ready: 2, total: 3 }), "2 of 3 pods ready"),
             (Err(anyhow::anyhow!("no answer")), "its pods cannot be counted: no answer"),
         ] {
-            let expected = format!("1 server, 1 of 2 nodes ready, {expected}");
-            assert_eq!(summarize(&status, &pods), expected);
+            let expected = format!("0 servers, 1 of 2 nodes ready, {expected}");
+            assert_eq!(summarize(&health, &pods), expected);
         }
     }
 }

@@ -6,45 +6,65 @@ use anyhow::{Context, Result};
 use isopod_app_cluster::{Address, Deployed, Reach};
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Problem, Report};
-use isopod_yaml::lenient::{items, text};
-use serde_json::Value;
+use isopod_kube_client::{Object, Query, Resource};
+use isopod_kube_compose::PROJECT_LABEL;
+use isopod_kube_diagnosis::Coverage;
+use isopod_kube_operations::objects;
+use isopod_kube_types::Meta;
+use isopod_kube_types::networking::Ingress;
 
+use crate::cluster_access::{self, Cluster, in_time};
 use crate::connection::Connection;
-use crate::parts::ask_json;
+use crate::parts::TIMEOUT;
 use crate::request::Outcome;
-use crate::{applications, cluster, url};
+use crate::{applications, url};
 
-const PROJECT_LABEL: &str = "isopod.io/project";
-const KINDS: &str = "deployments,statefulsets,daemonsets,cronjobs,ingresses";
+const WORKLOADS: [Resource; 4] =
+    [Resource::DEPLOYMENTS, Resource::STATEFUL_SETS, Resource::DAEMON_SETS, Resource::CRON_JOBS];
 
 /// A project on the cluster.
 pub(crate) struct ClusterApplication {
     name: String,
-    /// Its workloads and Ingresses.
-    objects: Vec<Value>,
-    /// The kubeconfig of the local server, if the user has none.
-    kubeconfig: Option<String>,
+    address: Address,
+    cluster: Cluster,
+    /// The namespaces in which it runs.
+    pub(crate) namespaces: BTreeSet<String>,
+    ingresses: Vec<Ingress>,
 }
 
 impl ClusterApplication {
     /// Looks for a project in the cluster that `isopod kubectl` would use.
-    pub(crate) fn find(flags: &Parsed, name: &str) -> Option<Self> {
+    pub(crate) async fn find(flags: &Parsed, name: &str) -> Option<Self> {
+        // The name is only a guess, so a cluster that cannot be asked leaves the engine's answer.
+        in_time(TIMEOUT, Self::look_for(flags, name)).await.ok()?
+    }
+
+    async fn look_for(flags: &Parsed, name: &str) -> Result<Option<Self>> {
         // An engine that is named may be on another machine, and the cluster is not meant then.
         let is_name = name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
         if flags.given("host") || !is_name {
-            return None;
+            return Ok(None);
+        }
+        let Some(address) = cluster_access::find(flags) else { return Ok(None) };
+        let cluster = Cluster::open(&address)?;
+
+        let query = Query { labels: format!("{PROJECT_LABEL}={name}"), ..Query::default() };
+        let ingresses: Vec<Ingress> = objects::list(cluster.client(), &query).await?;
+        let mut namespaces =
+            BTreeSet::from_iter(ingresses.iter().map(|it| it.namespace().to_owned()));
+        for resource in &WORKLOADS {
+            let workloads = cluster.client().list(resource, &query).await?;
+            namespaces.extend(workloads.iter().map(|it| it.key().namespace));
         }
 
-        let connection = cluster::connection_words(flags)?;
-        let selector = format!("--selector={PROJECT_LABEL}={name}");
-        let mut words = vec!["kubectl", "get", KINDS, "-A", "--output=json", selector.as_str()];
-        words.extend(connection.iter().map(String::as_str));
-
-        // The name is only a guess, so a cluster that cannot be asked leaves the engine's answer.
-        let objects = items(&ask_json(&words).ok()?["items"]).to_vec();
-        let kubeconfig = connection.iter().find_map(|word| word.strip_prefix("--kubeconfig="));
-        let kubeconfig = kubeconfig.map(String::from);
-        (!objects.is_empty()).then(|| Self { name: name.to_owned(), objects, kubeconfig })
+        let name = name.to_owned();
+        Ok((!namespaces.is_empty()).then_some(Self {
+            name,
+            address,
+            cluster,
+            namespaces,
+            ingresses,
+        }))
     }
 
     /// Follows a request to each of its domains, and examines its namespace and its record.
@@ -68,9 +88,8 @@ impl ClusterApplication {
             report.merge(path);
         }
 
-        for namespace in self.namespaces() {
-            let survey = cluster::diagnose(flags, &[format!("--namespace={namespace}")])?;
-            report.merge(survey.context("the cluster has stopped")?);
+        for namespace in &self.namespaces {
+            report.merge(self.cluster.diagnose(Some(namespace), Coverage::Everything).await?);
 
             match self.failed_release(namespace).await {
                 Ok(problem) => {
@@ -85,11 +104,7 @@ impl ClusterApplication {
 
     /// Returns the failure or the errors of its last release, or the failure of reading its record.
     async fn failed_release(&self, namespace: &str) -> Result<Option<Problem>> {
-        let address = Address {
-            kubeconfig: self.kubeconfig.clone(),
-            namespace: Some(namespace.to_owned()),
-            ..Address::default()
-        };
+        let address = Address { namespace: Some(namespace.to_owned()), ..self.address.clone() };
         let deployed = Deployed::find(address, Reach::Named, &self.name, &[]).await?;
         let cause = match deployed.context("no cluster of isopod is known here")?.record {
             Ok(application) => {
@@ -104,21 +119,15 @@ impl ClusterApplication {
         Ok(cause.map(|cause| cause.of(format!("compose/{}", self.name))))
     }
 
-    /// Returns the namespaces in which it runs.
-    pub(crate) fn namespaces(&self) -> BTreeSet<&str> {
-        self.objects.iter().map(|object| text(&object["metadata"]["namespace"])).collect()
-    }
-
     fn urls(&self) -> BTreeSet<String> {
         let mut urls = BTreeSet::new();
-        for spec in self.objects.iter().filter(|it| it["kind"] == "Ingress").map(|it| &it["spec"]) {
-            let scheme = if items(&spec["tls"]).is_empty() { "http" } else { "https" };
-            for rule in items(&spec["rules"]) {
-                let host = text(&rule["host"]);
-                if !host.is_empty() && !host.starts_with('*') {
-                    let paths = items(&rule["http"]["paths"]).iter().map(|it| text(&it["path"]));
-                    urls.extend(paths.map(|path| format!("{scheme}://{host}{path}")));
-                }
+        for Ingress { spec, .. } in &self.ingresses {
+            let scheme = if spec.tls.is_empty() { "http" } else { "https" };
+            for rule in
+                spec.rules.iter().filter(|it| !it.host.is_empty() && !it.host.starts_with('*'))
+            {
+                let paths = rule.http.iter().flat_map(|http| &http.paths);
+                urls.extend(paths.map(|it| format!("{scheme}://{}{}", rule.host, it.path)));
             }
         }
         urls

@@ -13,15 +13,16 @@ use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
 use isopod_compose::jobs::Job;
 use isopod_diagnosis::{Cause, Report};
 use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine, name_of};
+use isopod_kube_diagnosis::Coverage;
 use serde_json::Value;
 
+use crate::cluster_access::{self, Cluster};
 use crate::cluster_application::ClusterApplication;
 use crate::connection::Connection;
-use crate::monitor::SiteProbe;
 use crate::status::Fault;
 use crate::{
-    Action, FLAGS, applications, block_on, cluster, comparison, containers, engine, machine,
-    missing, outlook, sites, url,
+    Action, FLAGS, applications, block_on, comparison, containers, engine, machine, missing,
+    outlook, sites, url,
 };
 
 const AT_FLAGS: &[Flag] =
@@ -50,7 +51,7 @@ pub(crate) static COMMAND: Action = Action {
     ],
     flags: &[FLAGS, AT_FLAGS, TLS_FLAGS, CLUSTER_FLAGS],
     operands: Operands::AtLeast(0),
-    run: |site, flags| block_on(run(&flags, site)).map(|()| 0),
+    run: |(), flags| block_on(run(&flags)).map(|()| 0),
     ..Action::DEFAULT
 };
 
@@ -79,9 +80,11 @@ pub fn names_containers(words: &[OsString]) -> bool {
         _ if names_cluster(&flags) => false,
         Some(Subject::Name(name)) if name.contains('/') => false,
         // A bare word may also be a Kubernetes kind, as in `explain pods`.
-        Some(subject @ Subject::Name(_)) if !flags.given("host") && cluster::has_kubeconfig() => {
-            is_on_engine(&flags, &subject)
-                || ClusterApplication::find(&flags, &flags.operands[0]).is_some()
+        Some(subject @ Subject::Name(_))
+            if !flags.given("host") && cluster_access::has_kubeconfig() =>
+        {
+            let find = async { Ok(ClusterApplication::find(&flags, &flags.operands[0]).await) };
+            is_on_engine(&flags, &subject) || matches!(block_on(find), Ok(Some(_)))
         }
         _ => true,
     }
@@ -108,10 +111,10 @@ fn is_url(operand: &str) -> bool {
 }
 
 fn names_cluster(flags: &Parsed) -> bool {
-    cluster::CONNECTION_FLAGS.iter().any(|name| flags.given(name))
+    cluster_access::CONNECTION_FLAGS.iter().any(|name| flags.given(name))
 }
 
-async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
+async fn run(flags: &Parsed) -> Result<()> {
     let is_json = wants_json(flags)?;
     let connection = Connection::from_flags(flags)?;
     if flags.given("at") {
@@ -131,7 +134,7 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
     let mut reports = Vec::new();
     let mut on_cluster = BTreeMap::new();
     if flags.operands.is_empty() {
-        reports = everything(flags, &connection, site).await?;
+        reports = everything(flags, &connection).await?;
         for line in reports.iter().flat_map(|(_, report)| report.warnings(is_json)) {
             writeln!(stderr(), "{}", sanitize(&line))?;
         }
@@ -140,7 +143,7 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
         let report = match named(&connection, operand).await {
             Ok(report) => connection.address(report),
             Err(error) => {
-                let application = ClusterApplication::find(flags, operand).ok_or(error)?;
+                let application = ClusterApplication::find(flags, operand).await.ok_or(error)?;
                 let report = application.explain(flags, &connection).await?;
                 on_cluster.insert(operand.as_str(), application);
                 report
@@ -161,7 +164,7 @@ async fn run(flags: &Parsed, site: SiteProbe) -> Result<()> {
             && let Ok(client) = connection.client()
         {
             print_last_changes(client, &Subject::parse(name)).await?;
-            for namespace in on_cluster.get(name).into_iter().flat_map(|it| it.namespaces()) {
+            for namespace in on_cluster.get(name).into_iter().flat_map(|it| &it.namespaces) {
                 comparison::print_present(client, name, Some(namespace)).await?;
             }
         }
@@ -340,7 +343,6 @@ fn add_application(
 async fn everything(
     flags: &Parsed,
     connection: &Connection,
-    site: SiteProbe,
 ) -> Result<Vec<(&'static str, Report)>> {
     let mut reports = Vec::new();
     if let Ok(client) = connection.client() {
@@ -351,17 +353,19 @@ async fn everything(
         reports.extend(report.map(|report| ("containers", connection.address(report))));
     }
     // An engine that is named may be on another machine, and the cluster is not meant then.
-    match if connection.is_named { Ok(None) } else { cluster::diagnose(flags, &[]) } {
-        Ok(report) => reports.extend(report.map(|report| ("cluster", report))),
-        Err(error) if reports.is_empty() => {
-            bail!("the engine is not running, and the cluster cannot be examined: {error}")
-        }
-        Err(error) => {
-            writeln!(
-                stderr(),
-                "Warning: the cluster was not examined: {}",
-                sanitize(&error.to_string())
-            )?;
+    if !connection.is_named
+        && let Some(address) = cluster_access::find(flags)
+    {
+        let diagnose = async || Cluster::open(&address)?.diagnose(None, Coverage::Everything).await;
+        match diagnose().await {
+            Ok(report) => reports.push(("cluster", report)),
+            Err(error) if reports.is_empty() => {
+                bail!("the engine is not running, and the cluster cannot be examined: {error:#}")
+            }
+            Err(error) => {
+                let cause = sanitize(&format!("{error:#}"));
+                writeln!(stderr(), "Warning: the cluster was not examined: {cause}")?;
+            }
         }
     }
     if reports.is_empty() {
@@ -369,7 +373,7 @@ async fn everything(
     }
 
     let known = Vec::from_iter(reports.iter().flat_map(|(_, report)| &report.problems));
-    let others = machine::explain(flags, connection, site, &known)?;
+    let others = machine::explain(flags, connection, &known)?;
     reports.push(("machine", others));
     reports.sort_by_key(|(_, report)| report.problems.is_empty());
     Ok(reports)

@@ -1,8 +1,7 @@
 //! The command lines of `isopod status`, of `isopod log-level`, and of `isopod explain` for
 //! containers, URLs and the whole machine.
 //!
-//! None starts anything. They ask the other parts through their own commands, so this crate
-//! depends on none of them.
+//! None starts anything.
 //!
 //! ```
 //! assert_eq!(isopod_status::main(vec!["status".into(), "--help".into()]), 0);
@@ -12,6 +11,7 @@ mod alerts;
 mod applications;
 mod checkpoints;
 mod cluster;
+mod cluster_access;
 mod cluster_application;
 mod comparison;
 mod connection;
@@ -46,9 +46,10 @@ use isopod_command::{Command, Flag, Program, Request, text};
 
 pub use containers::health::health;
 pub use explain::names_containers;
+pub use parts::Probes;
 
 /// A command, which returns its exit code.
-type Action = Command<monitor::SiteProbe, Result<i32>>;
+type Action = Command<(), Result<i32>>;
 
 const FLAGS: &[Flag] = &[
     text("host", 'H', "Engine socket (default: $ISOPOD_HOST, $DOCKER_HOST, or the local engine's)"),
@@ -57,11 +58,6 @@ const FLAGS: &[Flag] = &[
 
 /// Runs the command that the first argument names: `status`, `explain` or `log-level`.
 pub fn main(arguments: Vec<OsString>) -> i32 {
-    main_with_site(arguments, || None)
-}
-
-/// Like [`main`], with the source of the part `site`.
-pub fn main_with_site(arguments: Vec<OsString>, site: monitor::SiteProbe) -> i32 {
     let commands = [&status::COMMAND, &explain::COMMAND, &log_level::COMMAND];
     let program = Program {
         commands: commands.iter().map(|command| command.spec()).collect(),
@@ -69,7 +65,7 @@ pub fn main_with_site(arguments: Vec<OsString>, site: monitor::SiteProbe) -> i32
         ..Program::new("isopod", "From ISO to pod in one binary")
     };
     let result = match program.select(&words(&arguments)) {
-        Ok(Request::Command { index, flags }) => (commands[index].run)(site, flags),
+        Ok(Request::Command { index, flags }) => (commands[index].run)((), flags),
         Ok(Request::Part { .. }) => unreachable!("the program has no parts"),
         Err(reply) => return reply.print(),
     };
@@ -87,5 +83,9 @@ fn words(arguments: &[OsString]) -> Vec<String> {
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(work);
+    // A name lookup that has run out of time is not waited for.
+    runtime.shutdown_background();
+    result
 }

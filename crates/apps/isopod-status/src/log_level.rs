@@ -27,7 +27,7 @@ pub(crate) static COMMAND: Action = Action {
         ("log-level default", "Return each daemon to its own level"),
     ],
     operands: Operands::AtMost(1),
-    run: |_, flags| {
+    run: |(), flags| {
         let level = run(&request::file(), flags.operands.first().map(String::as_str))?;
         writeln!(stdout(), "{level}")?;
         warn_about_system_daemons();

@@ -6,14 +6,12 @@ use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Problem, Report};
 
 use crate::connection::Connection;
-use crate::monitor::SiteProbe;
 use crate::status::{self, Depth, Machine, State};
 
 /// Returns the faults of the parts, apart from those that are among the `known` problems.
 pub(crate) fn explain(
     flags: &Parsed,
     connection: &Connection,
-    site: SiteProbe,
     known: &[&Problem],
 ) -> Result<Report> {
     let machine = Machine::from_flags(flags);
@@ -26,7 +24,7 @@ pub(crate) fn explain(
     let collect = || {
         let mut parts = status::collect(flags, &machine, cluster, Depth::WithoutContainers)?;
         if matches!(machine, Machine::Local) {
-            parts.extend(site().map(status::Report::from));
+            parts.extend(crate::parts::site());
         }
         anyhow::Ok(parts)
     };

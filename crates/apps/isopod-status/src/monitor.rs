@@ -13,9 +13,6 @@ use crate::processes::Process;
 use crate::status::{self, Depth, Fault, Machine, Report, State};
 use crate::{alerts, cluster, outlook};
 
-/// Returns the part `site`, if a site is set up.
-pub type SiteProbe = fn() -> Option<SitePart>;
-
 /// The state of a site's schedules and of its other machines.
 #[derive(Debug, Default)]
 pub struct SitePart {

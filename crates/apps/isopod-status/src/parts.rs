@@ -1,17 +1,19 @@
-//! The reports of the parts besides the engine, from their processes and their own commands.
+//! The reports of the parts besides the engine, the store and the cluster.
 
-use std::io::Read;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Mutex, OnceLock, mpsc};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use isopod_yaml::lenient::{items, text};
-use serde_json::{Value, json};
+use anyhow::{Context, Result, ensure};
+use isopod_base::{chain, lock};
+use isopod_diagnosis::{PartStatus, Severity};
+use serde_json::json;
 
-use crate::cluster::kubeconfig_flag;
+use crate::cluster_access::kubeconfig;
+use crate::monitor::SitePart;
 use crate::processes::Process;
-use crate::status::{Fault, Report, State, count};
+use crate::status::{Fault, Report, State};
 
 /// The time that a part has to answer.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,43 +30,57 @@ pub(crate) const PROBES: [Probe; 6] = [
     |_| crate::outlook::backup(),
 ];
 
-/// Runs a command of this binary, and returns its output even if it reports a problem by its status.
-pub(crate) fn ask(words: &[&str]) -> Result<String> {
-    ask_within(words, TIMEOUT)
+/// The examinations that belong to crates on which this one may not depend. A build may lack any.
+#[derive(Clone, Copy, Default)]
+pub struct Probes {
+    /// Returns the part `site`, if a site is set up.
+    pub site: Option<fn() -> Option<SitePart>>,
+    /// Asks the Mesos master of the cluster that has this kubeconfig.
+    pub offers: Option<fn(&Path) -> Result<PartStatus>>,
+    /// Examines the container host OS.
+    pub host: Option<fn() -> Result<PartStatus>>,
+    /// Examines the user's development machines, if one runs.
+    pub devbox: Option<fn() -> Result<Option<PartStatus>>>,
 }
 
-pub(crate) fn ask_within(words: &[&str], timeout: Duration) -> Result<String> {
-    // This path still works after an upgrade has replaced the file.
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("isopod");
-    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let (mut child, began) = (command.spawn()?, Instant::now());
+static CONNECTED: OnceLock<Probes> = OnceLock::new();
 
-    // Threads empty the pipes, so that a long answer cannot block the child.
-    let read = |mut pipe: Box<dyn Read + Send>| {
-        std::thread::spawn(move || std::io::read_to_string(&mut pipe).unwrap_or_default())
+impl Probes {
+    /// Makes every examination of this process use them. Only the first call counts.
+    pub fn connect(self) {
+        CONNECTED.get_or_init(|| self);
+    }
+
+    fn connected() -> Self {
+        CONNECTED.get().copied().unwrap_or_default()
+    }
+}
+
+/// Runs a part's probe on a thread that is abandoned after `limit`. While such a thread hangs, no
+/// second one is started, so that a monitor does not collect them.
+fn ask<T: Send + 'static>(
+    part: &'static str,
+    limit: Duration,
+    probe: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    static BUSY: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let silence = format!("no answer within {} s", limit.as_secs());
+    ensure!(lock(&BUSY).insert(part), silence);
+
+    let (sender, receiver) = mpsc::channel();
+    let run = move || {
+        let answer = probe();
+        lock(&BUSY).remove(part);
+        // Sending fails if nobody waits any more.
+        sender.send(answer).ok();
     };
-    let output = read(Box::new(child.stdout.take().context("no pipe")?));
-    let errors = read(Box::new(child.stderr.take().context("no pipe")?));
-
-    while child.try_wait()?.is_none() {
-        if began.elapsed() > timeout {
-            child.kill().and_then(|()| child.wait())?;
-            bail!("no answer within {} s", timeout.as_secs());
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-
-    let [output, errors] = [output, errors].map(|thread| thread.join().unwrap_or_default());
-    if output.is_empty() && !child.wait()?.success() {
-        let line = errors.lines().next().unwrap_or_default();
-        bail!("{}", line.trim_start_matches("isopod: ").trim_start_matches("error: "));
-    }
-    Ok(output)
+    std::thread::Builder::new().spawn(run).inspect_err(|_| _ = lock(&BUSY).remove(part))?;
+    receiver.recv_timeout(limit).ok().context(silence)?
 }
 
-pub(crate) fn ask_json(words: &[&str]) -> Result<Value> {
-    Ok(serde_json::from_str(&ask(words)?)?)
+/// Returns the part `site`.
+pub(crate) fn site() -> Option<Report> {
+    Probes::connected().site?().map(Report::from)
 }
 
 /// Reports a part by its processes alone.
@@ -82,21 +98,15 @@ pub(crate) fn daemon(part: &'static str, commands: &[&str], all: &[Process]) -> 
 
 fn offers(all: &[Process]) -> Report {
     let mut report = daemon("offers", &["kube-offers"], all);
-    let Some(server) =
-        all.iter().find(|it| it.runs("server")).filter(|_| report.state == State::Running)
-    else {
-        return report;
-    };
-    let flag = kubeconfig_flag(server);
-    let counts = ["frameworks", "tasks"]
-        .map(|list| ask_json(&["offers", list, "-o", "json", &flag]).map(|it| items(&it).len()));
-    match counts {
-        [Ok(frameworks), Ok(tasks)] => {
-            report.summary =
-                format!("{}, {}", count(frameworks, "framework"), count(tasks, "task"));
-            report.details = json!({"frameworks": frameworks, "tasks": tasks});
+    if report.state == State::Running
+        && let Some(server) = all.iter().find(|it| it.runs("server"))
+        && let Some(probe) = Probes::connected().offers
+    {
+        let kubeconfig = kubeconfig(server);
+        match ask("offers", TIMEOUT, move || probe(&kubeconfig)) {
+            Ok(status) => return translate("offers", status),
+            Err(error) => report.notes.push(chain(error.as_ref()).to_string()),
         }
-        [Err(error), _] | [_, Err(error)] => report.notes.push(error.to_string()),
     }
     report
 }
@@ -105,63 +115,36 @@ fn offers(all: &[Process]) -> Report {
 fn host() -> Option<Report> {
     let release = std::fs::read_to_string("/etc/os-release").ok()?;
     release.lines().find(|line| line.replace('"', "") == "ID=isopod")?;
-    let slots = match ask_json(&["host", "status", "-o", "json"]) {
-        Ok(slots) => slots,
-        Err(error) => return Some(Report::new("host", State::Unknown, error.to_string())),
-    };
-    Some(host_report(slots))
-}
 
-/// Reports the output of `isopod host status`, whose running slot carries the host's problems.
-fn host_report(slots: Value) -> Report {
-    let describe =
-        |slot: &Value| format!("release {} ({})", text(&slot["version"]), text(&slot["state"]));
-    let (running, others): (Vec<_>, Vec<_>) =
-        items(&slots).iter().partition(|it| it["running"] == true);
-    let summary = running.first().map(|slot| describe(slot)).unwrap_or_default();
-    let with_state = |state: &'static str| others.iter().filter(move |it| it["state"] == state);
-    let problems = running.first().map_or(&[][..], |slot| items(&slot["problems"]));
-    let (faults, notes): (Vec<_>, Vec<_>) =
-        problems.iter().partition(|it| it["severity"] == "fault");
-    let line = |problem: &Value| text(&problem["message"]).replace("\n  ", ". ");
-
-    let rejected =
-        with_state("rejected").map(|it| Fault::plain(format!("{} failed its trial", describe(it))));
-    let faults = faults.into_iter().map(|it| Fault::new(text(&it["key"]), line(it)));
-    let mut report =
-        Report::running("host", summary, faults.chain(rejected).collect(), slots.clone());
-
-    report.is_partial = notes.iter().any(|it| it["severity"] == "unchecked");
-    if report.is_partial && report.state == State::Running {
-        report.state = State::Unknown;
-    }
-    report.notes.extend(notes.into_iter().map(line));
-    report
-        .notes
-        .extend(with_state("staged").map(|it| format!("{} runs after a reboot", describe(it))));
-    report
+    let probe = Probes::connected().host.context("this build of isopod has no `host`");
+    Some(match probe.and_then(|probe| ask("host", TIMEOUT, probe)) {
+        Ok(status) => translate("host", status),
+        Err(error) => Report::new("host", State::Unknown, chain(error.as_ref()).to_string()),
+    })
 }
 
 fn devbox() -> Report {
-    // The command fails in a build without devbox, which runs no such machine either.
-    let table = ask(&["devbox", "global-status"]).unwrap_or_default();
-    let machine = |line: &str| {
-        let mut cells = line.split_whitespace();
-        let (name, _, state) = (cells.next()?, cells.next()?, cells.next()?);
-        let directory = line.find(" /").map_or("", |start| &line[start + 1..]);
-        (state == "running").then(|| json!({"name": name, "directory": directory}))
-    };
-    let machines = Vec::from_iter(table.lines().filter_map(machine));
-    if machines.is_empty() {
-        return Report::stopped("devbox");
+    // A server's alerts must not depend on the development machines of the account that sends them,
+    // so machines that cannot be listed count as stopped.
+    match Probes::connected().devbox.map(|probe| ask("devbox", TIMEOUT, probe)) {
+        Some(Ok(Some(status))) => translate("devbox", status),
+        _ => Report::stopped("devbox"),
     }
-    let notes =
-        machines.iter().map(|it| format!("{} in {}", text(&it["name"]), text(&it["directory"])));
-    let notes = notes.collect();
-    Report {
-        notes,
-        ..Report::running("devbox", count(machines.len(), "machine"), Vec::new(), machines.into())
+}
+
+fn translate(part: &'static str, PartStatus { summary, findings, details }: PartStatus) -> Report {
+    let line = |message: &str| message.replace("\n  ", ". ");
+    let (faults, notes): (Vec<_>, Vec<_>) =
+        findings.iter().partition(|it| it.severity == Severity::Fault);
+    let faults = faults.into_iter().map(|it| Fault::new(&it.key, line(&it.message)));
+
+    let mut report = Report::running(part, summary, faults.collect(), details);
+    report.notes.extend(notes.iter().map(|it| line(&it.message)));
+    report.is_partial = notes.iter().any(|it| it.severity == Severity::Unchecked);
+    if report.is_partial && report.state == State::Running {
+        report.state = State::Unknown;
     }
+    report
 }
 
 #[cfg(test)]
@@ -169,21 +152,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_problems_of_the_host_decide_its_state() {
+    fn the_findings_of_a_part_decide_its_state() {
+        use Severity::{Fault, Note, Unchecked};
+
         for (severities, state, alerts) in [
             (&[][..], State::Running, 0),
-            (&["note"], State::Running, 0),
-            (&["unchecked"], State::Unknown, 0),
-            (&["note", "fault", "unchecked"], State::Degraded, 1),
+            (&[Note], State::Running, 0),
+            (&[Unchecked], State::Unknown, 0),
+            (&[Note, Fault, Unchecked], State::Degraded, 1),
         ] {
-            let problem = |severity| json!({"key": "a", "severity": severity, "message": "b"});
-            let problems = Vec::from_iter(severities.iter().map(problem));
-            let slot =
-                json!({"version": "1", "state": "good", "running": true, "problems": problems});
+            let findings = severities.iter().map(|severity| severity.of("a", "b")).collect();
 
-            let report = host_report(json!([slot]));
+            let report = translate("host", PartStatus { findings, ..PartStatus::default() });
             assert_eq!((report.state, report.faults.len()), (state, alerts), "{severities:?}");
             assert_eq!(report.notes.len(), severities.len());
+        }
+    }
+
+    #[test]
+    fn a_probe_that_hangs_is_abandoned_and_not_started_again() {
+        let (release, released) = mpsc::channel::<()>();
+        let hang = move || Ok(released.recv().is_ok());
+        assert!(ask("test", Duration::ZERO, hang).is_err());
+        assert!(ask("test", TIMEOUT, || Ok(())).is_err());
+
+        drop(release);
+        while ask("test", TIMEOUT, || Ok(())).is_err() {
+            std::thread::yield_now();
         }
     }
 }

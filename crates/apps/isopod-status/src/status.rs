@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::connection::Connection;
-use crate::monitor::{SiteProbe, healthy_note, remote_name};
+use crate::monitor::{healthy_note, remote_name};
 use crate::processes::Process;
 use crate::{Action, FLAGS, alerts, block_on, cluster, engine, outlook, parts, supervisors};
 
@@ -70,7 +70,7 @@ pub(crate) static COMMAND: Action = Action {
         ("status --webhook-file /etc/isopod/webhook --test-alert", "See that alerts arrive"),
     ],
     flags: &[FLAGS, TLS_FLAGS, CHECK_FLAGS, alerts::FLAGS],
-    run: |site, flags| run(&flags, site),
+    run: |(), flags| run(&flags),
     ..Action::DEFAULT
 };
 
@@ -226,7 +226,7 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
+fn run(flags: &Parsed) -> Result<i32> {
     let is_json = wants_json(flags)?;
     let required = flags.list("require");
     let machine = Machine::from_flags(flags);
@@ -245,7 +245,7 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
 
     let mut reports = collect(flags, &machine, cluster::full_report, Depth::Whole)?;
     if matches!(machine, Machine::Local) {
-        reports.extend(site().map(Report::from));
+        reports.extend(parts::site());
         drop_outdated_notes(&mut reports);
     }
 

@@ -1,19 +1,22 @@
 //! The report of the standalone stores on this machine.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isopod_base::chain;
 use isopod_base::units::human_size;
+use isopod_etcd_client::proto::etcdserverpb::{StatusRequest, StatusResponse};
 use isopod_http::{Client, Method, Options, Request, RequestError, Timeouts, Url};
-use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
 use crate::block_on;
-use crate::parts::{TIMEOUT, ask_json};
+use crate::parts::TIMEOUT;
 use crate::processes::Process;
 use crate::status::{Fault, Report, State};
 
+/// etcdctl's default. It leaves time for `/health`.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const URLS_SETTING: &str = "listen-client-urls";
 const DEFAULT_URL: &str = "http://127.0.0.1:2379";
 
@@ -45,22 +48,37 @@ fn member(process: &Process) -> Report {
         Err(error) => return unknown(chain(error.as_ref()).to_string(), ""),
     };
 
-    let answer = ask_json(&["kv", "--endpoints", &url, "endpoint", "status", "-w", "json"]);
-    let status = answer.map(|list| list[0]["Status"].clone()).unwrap_or_default();
-    let details = json!({"pid": pid, "url": url, "status": status});
-    if status.is_null() {
+    let Ok(status) = block_on(status(&url)) else {
         // It may need a login or a client certificate.
         let summary = format!("process {pid}; ask it with isopod kv endpoint status");
+        let details = json!({"pid": pid, "url": url, "status": null});
         return match block_on(health(&url)) {
             Ok(fault) => Report::running("store", summary, Vec::from_iter(fault), details),
             Err(error) => unknown(chain(error.as_ref()).to_string(), &url),
         };
-    }
+    };
 
-    let size = human_size(status["dbSize"].as_u64().unwrap_or(0));
-    let summary = format!("{url}, revision {}, {size}", status["header"]["revision"]);
-    let fault = |error: &Value| Fault::plain(format!("{url}: {}", text(error)));
-    Report::running("store", summary, items(&status["errors"]).iter().map(fault).collect(), details)
+    let StatusResponse { header, version, db_size, leader, errors, .. } = status;
+    let revision = header.map_or(0, |header| header.revision);
+    let summary = format!("{url}, revision {revision}, {}", human_size(db_size.unsigned_abs()));
+    let faults = errors.iter().map(|error| Fault::plain(format!("{url}: {error}"))).collect();
+    // The names are those of `kv endpoint status`.
+    let status = json!({
+        "header": {"revision": revision},
+        "version": version,
+        "dbSize": db_size,
+        "leader": leader,
+        "errors": errors,
+    });
+    Report::running("store", summary, faults, json!({"pid": pid, "url": url, "status": status}))
+}
+
+async fn status(url: &str) -> Result<StatusResponse> {
+    let ask = async {
+        let client = isopod_etcd_client::Client::connect(isopod_etcd_client::Options::new([url]));
+        client.await?.status(StatusRequest {}).await
+    };
+    Ok(tokio::time::timeout(STATUS_TIMEOUT, ask).await??)
 }
 
 /// Returns the first URL on which a store listens. As in etcd, a file overrules all other settings.

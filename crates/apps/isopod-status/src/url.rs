@@ -14,10 +14,11 @@ use isopod_engine_diagnosis::{Entrance, Failures};
 use isopod_http::Url;
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::cluster_access::{self, Cluster};
 use crate::connection::Connection;
 use crate::parts::TIMEOUT;
+use crate::proxy;
 use crate::request::{Outcome, Visitor};
-use crate::{cluster, proxy};
 
 /// The findings before the request, which decide what its failure means.
 #[derive(Debug, Default)]
@@ -152,20 +153,20 @@ async fn inner_hops(
         }
     }
 
-    let mut words = Vec::from_iter(addresses.iter().map(|address| format!("--address={address}")));
-    words.push(url.without_query());
-    match cluster::diagnose(flags, &words) {
-        Ok(Some(in_cluster))
+    let Some(address) = cluster_access::find(flags) else { return Ok(in_engine) };
+    let trace = async || Cluster::open(&address)?.trace(url, addresses).await;
+    match trace().await {
+        Ok(in_cluster)
             if !in_cluster.hops.is_empty()
                 && (in_engine.hops.is_empty() || in_cluster.hops.len() > 1) =>
         {
             return Ok(in_cluster);
         }
         Ok(_) => {}
-        Err(error) if cluster::CONNECTION_FLAGS.iter().any(|name| flags.given(name)) => {
+        Err(error) if cluster_access::CONNECTION_FLAGS.iter().any(|name| flags.given(name)) => {
             return Err(error);
         }
-        Err(error) => in_engine.skip(format!("the cluster: {error}")),
+        Err(error) => in_engine.skip(format!("the cluster: {error:#}")),
     }
     Ok(in_engine)
 }
@@ -218,7 +219,13 @@ async fn request(
         return Ok((outcome, false));
     }
 
-    let mut authorities = cluster::private_ca(flags).unwrap_or_default();
+    // A CA may be absent, or unreadable for this user. The certificate then merely stays untrusted.
+    let mut authorities = String::new();
+    if let Some(address) = cluster_access::find(flags)
+        && let Ok(cluster) = Cluster::open(&address)
+    {
+        authorities.extend(cluster.private_ca().await);
+    }
     if let Ok(client) = connection.client()
         && let Ok(Ok(status)) = tokio::time::timeout(TIMEOUT, client.proxy().status()).await
     {

@@ -165,7 +165,7 @@ fn dispatch(
         Ok(Request::Part { part, arguments }) => {
             match engine::handover(&global).filter(|_| HostUse::of(part) == HostUse::Engine) {
                 Some(variable) => Err(run_on_engine(name, variable, &global.operands)),
-                None => run_part(name, part, arguments, &global),
+                None => run_part(name, parts, part, arguments, &global),
             }
         }
         Err(reply) => Ok(reply.print()),
@@ -184,6 +184,7 @@ fn run_on_engine(program: &str, variable: (&str, String), words: &[String]) -> a
 /// that machine, refuses, or says that they have no effect.
 fn run_part(
     program: &str,
+    parts: &[Part],
     part: &Part,
     mut arguments: Vec<OsString>,
     global: &Parsed,
@@ -206,10 +207,10 @@ fn run_part(
             bail!("`{program} {name}` acts on this machine only: run it on {endpoint} itself");
         }
         HostUse::ClusterOverSsh if endpoint.is_ssh() => {
-            let mut command = std::process::Command::new("/proc/self/exe");
-            command.arg0("isopod").args([isopod_app_cli::CLUSTER_PART, name]);
-            command.arg(host_flag).arg("--").args(&arguments[1..]);
-            return Err(command.exec()).context("run the command");
+            let tunnel = parts.iter().find(|part| part.name == isopod_app_cli::CLUSTER_PART);
+            let tunnel = tunnel.context("this isopod was built without the cluster")?;
+            arguments.splice(..1, [tunnel.name, name, &host_flag, "--"].map(OsString::from));
+            return Ok((tunnel.main)(arguments));
         }
         _ if is_remote => {
             writeln!(

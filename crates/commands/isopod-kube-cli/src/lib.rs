@@ -55,7 +55,7 @@ use std::path::Path;
 use isopod_app_cluster::Exit;
 use isopod_command::{Command, Dialect, Program, Request, Syntax};
 
-pub use isopod_app_cluster::{conceal, names_manifests};
+pub use isopod_app_cluster::conceal;
 #[cfg(feature = "offers")]
 pub use offers::process::{Mesos, MesosMaster, MesosNode};
 pub use operations::upgrade_trial_main;
@@ -86,7 +86,7 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
 }
 
 /// Runs the command that the first argument names: `agent`, `kube-control`, `kube-network`,
-/// `kube-project`, `up`, `down` or `move`.
+/// `kube-project` or `move`.
 pub fn command_main(arguments: Vec<OsString>) -> i32 {
     let name =
         arguments.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -113,8 +113,6 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
             &network::DNS_WORKER,
             #[cfg(feature = "offers")]
             &offers::process::COMMAND,
-            &isopod_app_cluster::UP,
-            &isopod_app_cluster::DOWN,
             &isopod_app_cluster::MOVE,
         ],
         arguments,

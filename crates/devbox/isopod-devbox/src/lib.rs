@@ -11,6 +11,7 @@ mod guest;
 mod host;
 mod host_link;
 mod ignition;
+mod inventory;
 mod keys;
 mod lifecycle;
 mod network;
@@ -29,6 +30,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use isopod_command::{Group, Program, Request};
+
+pub use inventory::examine;
 
 /// A flag without a short form.
 const NONE: char = ' ';

@@ -75,10 +75,18 @@ impl Connection {
         let token = flags.get("token-file").map(|path| {
             isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))
         });
+        Self::to(cluster, given_url, token.transpose()?).await
+    }
+
+    /// Connects to the master at `given_url`, or else to the cluster's.
+    pub(crate) async fn to(
+        cluster: Result<(Client, Config), ConfigError>,
+        given_url: Option<String>,
+        token: Option<String>,
+    ) -> Result<Self> {
         let transport =
             Transport::Plain(Box::new(isopod_http::Client::new(&isopod_http::Options::default())?));
-        let mut connection =
-            Self { cluster, given_url, token: token.transpose()?, url: String::new(), transport };
+        let mut connection = Self { cluster, given_url, token, url: String::new(), transport };
         connection.find_leader().await?;
         Ok(connection)
     }

@@ -12,11 +12,14 @@ mod logs;
 mod policy;
 mod run;
 mod simulate;
+mod status;
 
 use std::ffi::OsString;
 use std::io::Write;
 
 use isopod_command::{Command, Program, Request};
+
+pub use status::examine;
 
 /// A command, whose result is its exit code.
 type Action = Command<(), anyhow::Result<i32>>;

@@ -49,6 +49,7 @@ mod rescue;
 mod reserve;
 mod services;
 mod settings;
+mod status;
 mod sudo;
 mod systemctl;
 mod timer;
@@ -70,6 +71,7 @@ use isopod_command::{Command, Program, Request};
 use isopod_daemon::log::LevelFilter;
 
 pub use ignition::ignition_main;
+pub use status::examine;
 
 type Action = Command<(), anyhow::Result<()>>;
 
@@ -85,7 +87,7 @@ const COMMANDS: &[&Action] = &[
     &check::TRANSLATE,
     &apply::PLAN,
     &apply::APPLY,
-    &updates::STATUS,
+    &status::STATUS,
     &updates::UPDATE,
     &updates::ROLLBACK,
     &repair::REPAIR,

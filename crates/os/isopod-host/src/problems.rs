@@ -2,8 +2,8 @@
 //! partition, a free-running clock.
 
 use anyhow::Result;
+use isopod_diagnosis::{Finding, Severity};
 use isopod_init_config::{Kind, State, UnitStatus};
-use serde::Serialize;
 
 use crate::agent::{CONSOLE_UNIT, UPDATE_FAILURE};
 use crate::host::Host;
@@ -14,35 +14,8 @@ use crate::{mirror, reserve, timesync, volumes};
 /// The number of restarts from which a unit that is restarting again counts as failing.
 const CRASH_LOOP_RESTARTS: u32 = 3;
 
-/// Something that needs attention. `isopod status` reads it as JSON.
-#[derive(Debug, Serialize)]
-pub(crate) struct Problem {
-    /// Its identity, which stays the same while the cause changes, so that it is alerted once.
-    key: String,
-    severity: Severity,
-    /// The problem and its remedy.
-    pub(crate) message: String,
-}
-
-#[derive(Debug, Clone, Copy, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Severity {
-    /// The host is degraded.
-    Fault,
-    /// The host works as it is set up, or recovers by itself.
-    Note,
-    /// A part of the host could not be examined.
-    Unchecked,
-}
-
-impl Severity {
-    fn of(self, key: impl Into<String>, message: impl Into<String>) -> Problem {
-        Problem { key: key.into(), severity: self, message: message.into() }
-    }
-}
-
 /// Examines the host.
-pub(crate) fn find(host: &Host) -> Result<Vec<Problem>> {
+pub(crate) fn find(host: &Host) -> Result<Vec<Finding>> {
     let mut problems = Vec::new();
     for file in [RESCUE_REASON, mirror::COPY_FAILURE, volumes::FAILURES] {
         problems.extend(host.root.read(file)?.lines().map(|line| Severity::Fault.of(line, line)));
@@ -89,7 +62,7 @@ pub(crate) fn find(host: &Host) -> Result<Vec<Problem>> {
     Ok(problems)
 }
 
-fn missing_redundancy(array: &str) -> Option<Problem> {
+fn missing_redundancy(array: &str) -> Option<Finding> {
     let (subject, remedy) = match array {
         mirror::ARRAY_NAME => ("the boot disks' mirror".into(), "isopod host mirror DISK".into()),
         _ => (format!("the array {array}"), format!("mdadm /dev/md/{array} --add DEVICE")),
@@ -108,7 +81,7 @@ fn missing_redundancy(array: &str) -> Option<Problem> {
 
 /// Describes the units that have failed or keep failing. Those that a mount holds back are named
 /// with that mount.
-fn failed_units(units: &[UnitStatus]) -> Vec<Problem> {
+fn failed_units(units: &[UnitStatus]) -> Vec<Finding> {
     let has_failed = |unit: &&UnitStatus| match unit.state {
         _ if unit.name == CONSOLE_UNIT => false,
         State::Restarting => unit.restarts >= CRASH_LOOP_RESTARTS,

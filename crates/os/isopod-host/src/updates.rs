@@ -1,19 +1,17 @@
-//! `status`, `update` and `rollback`.
+//! `update` and `rollback`.
 
 use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result, ensure};
-use isopod_command::output::wants_json;
-use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_command::{Flag, Operands, Parsed, boolean};
 use isopod_init_config::Request;
 use isopod_update::{Entry, Remote, Slot, Slots, Source};
-use serde_json::json;
 
 use crate::baseline::Baseline;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS, kernel_arguments};
 use crate::settings::{SETTINGS, Settings};
-use crate::{Action, mirror, problems, reserve, say, warn};
+use crate::{Action, mirror, reserve, say};
 
 const KEYS: &str = "/etc/isopod/update-keys";
 /// The units that were unhealthy before the last update, which is not to blame for them.
@@ -31,14 +29,6 @@ pub(crate) enum Accept {
     /// Older ones too, and those from which a fallback may fail.
     Any,
 }
-
-pub(crate) static STATUS: Action = Action {
-    names: &["status"],
-    summary: "Show the releases in both slots, and problems with disks, units and updates",
-    flags: &[ROOT_FLAGS, &[text("output", 'o', "Output format: json").named("FORMAT")]],
-    run: |(), flags| status(&flags),
-    ..Action::DEFAULT
-};
 
 pub(crate) static UPDATE: Action = Action {
     names: &["update"],
@@ -67,44 +57,6 @@ pub(crate) static ROLLBACK: Action = Action {
     },
     ..Action::DEFAULT
 };
-
-fn status(flags: &Parsed) -> Result<()> {
-    let host = Host::new(flags);
-    let problems = problems::find(&host)?;
-    problems.iter().for_each(|problem| warn(&problem.message));
-
-    let slots = Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
-    let mut rows = Vec::new();
-    let mut table = String::from("SLOT\tVERSION\tSTATE\tRUNNING\tNEXT\n");
-    for entry @ Entry { slot, version, .. } in [slots.running()].into_iter().chain(slots.passive())
-    {
-        let running = entry == slots.running();
-        let next = *slot == slots.next().slot;
-        let state = match (entry.tries_left, running) {
-            (None, _) => "good",
-            (_, true) => "trial",
-            (Some(0), false) => "rejected",
-            (Some(_), false) => "staged",
-        };
-        let word = |truth| if truth { "yes" } else { "no" };
-        table += &format!("{slot:?}\t{version}\t{state}\t{}\t{}\n", word(running), word(next));
-        rows.push(json!({
-            "slot": slot,
-            "version": version,
-            "state": state,
-            "running": running,
-            "next": next,
-            "cmdline": entry.options,
-        }));
-    }
-    // The first row is the running slot's.
-    rows[0]["problems"] = json!(problems);
-    say(if wants_json(flags)? {
-        format!("{:#}", json!(rows))
-    } else {
-        isopod_command::output::align(&table).trim_end().into()
-    })
-}
 
 fn update(flags: &Parsed) -> Result<()> {
     let host = Host::with_disk(flags);

@@ -11,6 +11,7 @@
 
 mod excerpt;
 mod observation;
+mod part;
 mod programs;
 mod references;
 mod report;
@@ -25,6 +26,7 @@ pub use {
         LOG_LINES, Observation, Processes, is_empty_directory, last_lines, listens_only_locally,
         log_lines,
     },
+    part::{Finding, PartStatus, Severity},
     programs::{has_refused_login, interpreter_cause, program_cause, unreachable_addresses},
     references::{Reference, closest, is_loopback, references},
     report::{Cause, Certificate, Hop, HopState, Problem, Report, quote},

@@ -1,9 +1,9 @@
 //! The previews of an application as a group: their limit, their expiry and their removal.
 
 use std::io::Write;
-use std::process::Command as Process;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use isopod_app_api::{Change, Down};
 use isopod_app_source::{Source, Sources};
 use isopod_client::api::apps::parent_of;
 use isopod_docker_cli::args::Parsed;
@@ -11,9 +11,9 @@ use isopod_docker_cli::output::stderr;
 use isopod_docker_cli::session::Session;
 
 use super::settings::Settings;
-use crate::cluster;
 use crate::console::warn;
 use crate::project::named;
+use crate::{cluster, site};
 
 /// Fails if `project` would be one preview too many.
 pub(super) fn check_limit(application: &str, project: &str, settings: &Settings) -> Result<()> {
@@ -86,15 +86,11 @@ fn names(application: &str) -> Result<Vec<String>> {
 
 async fn delete(session: &Session, source: Source) -> Result<()> {
     let project = &source.name.clone();
-    let is_on_cluster = is_on_cluster(session, project).await?;
-
-    let mut command = Process::new("/proc/self/exe");
-    std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
-    // The command runs in `/`. Below the home directory, `down` could find an unrelated compose file in a
-    // parent directory, and would remove that file's volumes too.
-    command.args(["down", "--volumes", "--project-name", project]).current_dir("/");
-    command.args(if is_on_cluster { ["--cluster"] } else { ["--rmi=local"] });
-    ensure!(command.status()?.success(), "the preview {project} cannot be removed");
+    let flags = Parsed::default();
+    let site = site::open(session, &flags, project)?;
+    let down = Change::Down(Down { volumes: true, ..Down::default() });
+    let removed = Box::pin(site.change(site.request(down))).await;
+    removed.with_context(|| format!("the preview {project} cannot be removed"))?;
 
     // The preview's images are all in the repository of its name, which no other project uses.
     let prefix = format!("{project}:");

@@ -10,7 +10,7 @@
 pub(crate) mod digests;
 pub(crate) mod logins;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -66,10 +66,7 @@ pub(super) async fn prepare(
             .iter()
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
     } else if !built.is_empty() {
-        let ids = match &request.builder {
-            Some(builder) => builder.build(project, &built).await?,
-            None => build(engine, request, project, &built)?,
-        };
+        let ids = request.builder.build(project, &built).await?;
         let mut reported = HashSet::new();
         for service in built {
             let image = project.image_of(service);
@@ -185,27 +182,6 @@ fn with_stamp(mut config: Value, comment: &str) -> Value {
     config
 }
 
-/// Returns the IDs of the images by name, since another client may give a name to its own build.
-fn build(
-    engine: &Engine,
-    request: &UpRequest,
-    project: &Project,
-    services: &[&Service],
-) -> Result<BTreeMap<String, String>> {
-    let ids = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
-    let mut words = vec!["compose".to_owned(), "build".to_owned()];
-    words.push(format!("--image-ids={}", ids.path().display()));
-    words.extend(project_words(&request.lookup, project));
-    words.extend(request.progress.as_ref().map(|mode| format!("--progress={mode}")));
-    if request.is_build_quiet {
-        words.push("--quiet".to_owned());
-    }
-    words.push("--".to_owned());
-    words.extend(services.iter().map(|service| service.name.clone()));
-    ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
-    serde_json::from_reader(ids).context("cannot read the IDs of the built images")
-}
-
 /// Returns the flags by which a compose command of the engine loads the same project.
 pub(crate) fn project_words(lookup: &ProjectLookup, project: &Project) -> Vec<String> {
     let mut words = vec![format!("--project-name={}", project.name)];
@@ -230,7 +206,8 @@ async fn pin(engine: &Engine, image: &str, id: &str, registry: Option<&str>) -> 
         None => repository.to_owned(),
     };
     let pinned = format!("{repository}:id-{}", short_id(found["Id"].text()));
-    ensure!(engine.run(["tag", "--", id, &pinned])?, "cannot tag {image} as {pinned}");
+    let tagged = engine.client.images().tag(id, &pinned).await;
+    tagged.with_context(|| format!("cannot tag {image} as {pinned}"))?;
     if registry.is_some() {
         ensure!(engine.run(["push", "--quiet", "--", &pinned])?, "cannot push {pinned}");
     }

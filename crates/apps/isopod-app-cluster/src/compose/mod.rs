@@ -30,7 +30,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use isopod_client::api::apps::{Source, StoredVariables};
-use isopod_command::{Flag, Parsed, boolean, list, text};
+use isopod_command::{Flag, Parsed, list, text};
 use isopod_compose::{FILE_NAMES, LoadOptions, Project, Warning};
 use isopod_compose_executor::{Error, LoadedProject, ProjectFiles, stored_variables};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
@@ -48,34 +48,13 @@ pub use request::{Builder, Built, UpRequest};
 pub(super) use request::{NewVolumes, lookup};
 pub use up::deploy;
 
-pub(super) const PROJECT_FLAGS: &[Flag] = &[
+/// The flags that select a project's files.
+pub(super) const FILE_FLAGS: &[Flag] = &[
     list("env-file", ' ', "Environment file to use instead of .env (repeatable)"),
     list("file", 'f', "Compose file (repeatable; later files override earlier ones)"),
     list("profile", ' ', "Compose profile to enable (repeatable)"),
     text("project-directory", ' ', "Base directory of the compose file's relative paths"),
     text("project-name", 'p', "Compose project name (default: the directory's name)"),
-    boolean("remove-orphans", ' ', "Delete the services that the compose file no longer has"),
-];
-/// [`PROJECT_FLAGS`] without its last entry, `--remove-orphans`.
-pub(super) const FILE_FLAGS: &[Flag] = PROJECT_FLAGS.split_at(PROJECT_FLAGS.len() - 1).0;
-pub(super) const UP_FLAGS: &[Flag] = &[
-    list("accept", ' ', "Consent to a loss that the server has named, as CLASS:NAME (repeatable)"),
-    text(
-        "acme-server",
-        ' ',
-        "Ignored with a warning: the CA is a setting of the cluster's servers",
-    ),
-    boolean("backup", ' ', "Save the application on the server before its jobs run"),
-    boolean("existing", ' ', "Fail unless the application is deployed there already"),
-    text("progress", ' ', "Progress output of builds: auto, plain, tty or quiet"),
-    boolean("quiet-build", ' ', "Hide the build output"),
-    boolean("quiet-pull", ' ', "Ignored: pulls show no progress"),
-    boolean("yes", 'y', "Do not ask before leaving data behind on the engine"),
-    boolean("build", ' ', "Ignored: images are always built, from the cache where possible"),
-    text("registry", ' ', "Push a compose project's built images below this HOST[/PATH]"),
-    list("scale", ' ', "Number of replicas of a compose service: SERVICE=COUNT (repeatable)"),
-    text("storage-class", ' ', "Storage class of a compose project's new volumes"),
-    text("volume-size", ' ', "Size of a compose project's new volumes").default("10Gi"),
 ];
 
 /// The context of an error after which a release may be unfinished.
@@ -100,16 +79,17 @@ pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     Interrupted::is_cause_of(error) || matches!(status_of(error), Some(0 | 500..))
 }
 
-/// Returns whether the command line means a compose project, and not a folder of manifests.
+/// Returns whether a command line with `--cluster` means a compose project, and not a folder of manifests.
 ///
 /// An operand that cannot be examined counts as a service's name, and is left to the compose loader.
-pub(super) fn is_meant(flags: &Parsed) -> bool {
+pub fn names_project(flags: &Parsed) -> bool {
     let directory = Path::new(flags.operands.first().map_or(".", String::as_str));
-    let names_project = PROJECT_FLAGS.iter().any(|flag| flags.given(flag.long))
+    FILE_FLAGS.iter().any(|flag| flags.given(flag.long))
+        || flags.given("remove-orphans")
         || flags.operands.len() > 1
         || !directory.is_dir()
-        || FILE_NAMES.iter().any(|name| directory.join(name).is_file());
-    flags.on("cluster") && (names_project || Folder::is_empty(directory))
+        || FILE_NAMES.iter().any(|name| directory.join(name).is_file())
+        || Folder::is_empty(directory)
 }
 
 /// A project as the command line selects it.

@@ -91,22 +91,27 @@ pub(super) async fn prune(
 }
 
 /// The choices of a `down`.
-pub(crate) struct Removal<'a> {
+pub struct Removal<'a> {
     /// The services to remove, or none for all.
-    pub(crate) named: &'a [String],
-    pub(crate) is_dry_run: bool,
-    pub(crate) volumes: Volumes,
-    /// `--now`
-    pub(crate) skips_trash: bool,
+    pub named: &'a [String],
+    /// Whether the objects are only listed.
+    pub is_dry_run: bool,
+    /// The fate of the claims.
+    pub volumes: Volumes,
+    /// Whether the data is deleted at once.
+    pub skips_trash: bool,
     /// The losses to which the user consents.
-    pub(crate) accepted: BTreeSet<String>,
+    pub accepted: BTreeSet<String>,
 }
 
 /// The fate of a project's claims.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Volumes {
-    /// They stay, and the user learns the flags that would delete them.
-    Keep { flags: &'static str },
+pub enum Volumes {
+    /// They stay.
+    Keep {
+        /// The flags that would delete them, which the user is told.
+        flags: &'static str,
+    },
     /// Those go that the compose file declares.
     DeleteDeclared,
     /// All go that have the project's label.

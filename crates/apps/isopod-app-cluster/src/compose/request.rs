@@ -36,17 +36,14 @@ pub struct UpRequest {
     pub(super) builds: bool,
     /// The prefix below which built images are pushed.
     pub(super) registry: Option<String>,
-    pub(super) progress: Option<String>,
-    pub(super) is_build_quiet: bool,
     pub(super) checked_variables: Option<StoredVariables>,
-    pub(super) builder: Option<Box<dyn Builder>>,
+    pub(super) builder: Box<dyn Builder>,
 }
 
 /// The IDs of built images, by their names.
 pub type Built<'a> = Pin<Box<dyn Future<Output = Result<BTreeMap<String, String>>> + 'a>>;
 
-/// Builds images within this process, in place of `isopod compose build`. That would load the project
-/// again, with the variables of its own process.
+/// Builds images on the engine from which the cluster gets them.
 pub trait Builder {
     /// Builds the images of services.
     fn build<'a>(&'a self, project: &'a Project, services: &'a [&'a Service]) -> Built<'a>;
@@ -60,12 +57,17 @@ pub(crate) struct NewVolumes {
 
 impl UpRequest {
     /// Reads the flags of `up`.
-    pub fn new(address: Address, flags: &Parsed, provenance: Provenance) -> Result<Self> {
+    pub fn new(
+        address: Address,
+        flags: &Parsed,
+        provenance: Provenance,
+        builder: Box<dyn Builder>,
+    ) -> Self {
         if flags.given("acme-server") {
             warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
         }
 
-        Ok(Self {
+        Self {
             address,
             lookup: ProjectLookup {
                 shell: provenance.upload().map(|it| it.shell.clone()),
@@ -83,11 +85,9 @@ impl UpRequest {
             accepted: flags.list("accept").iter().cloned().collect(),
             builds: !flags.on("no-build"),
             registry: flags.get("registry").map(str::to_owned),
-            progress: flags.get("progress").map(str::to_owned),
-            is_build_quiet: flags.on("quiet-build"),
             checked_variables: None,
-            builder: None,
-        })
+            builder,
+        }
     }
 
     /// Reports whether the project's files come from another machine than the server.
@@ -99,12 +99,6 @@ impl UpRequest {
     #[must_use]
     pub fn checked_with(self, variables: Option<&StoredVariables>) -> Self {
         Self { checked_variables: variables.cloned(), ..self }
-    }
-
-    /// Makes the deployment use a builder.
-    #[must_use]
-    pub fn built_by(self, builder: Box<dyn Builder>) -> Self {
-        Self { builder: Some(builder), ..self }
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app::LossClass;
+use isopod_app_api::{Change, Down, Request, Scope};
 use isopod_app_service::is_data_path;
 use isopod_client::Client;
-use isopod_client::api::apps::Place;
+use isopod_client::api::apps::{self, Place};
 use isopod_client::api::{RemoveOptions, optional};
 use isopod_compose_executor::{Labeled, all_containers, containers, jobs};
 use isopod_docker_types::{ContainerSummary, Filters, MountPoint, RestartPolicy, UpdateRequest};
@@ -273,18 +274,14 @@ pub(super) async fn remove_containers(engine: &Client, containers: &[Container])
 
 /// Removes the project's containers and networks, and keeps its volumes. It takes the engine's lock.
 pub(super) async fn remove(engine: &Client, project: &str) -> Result<()> {
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg0("isopod").arg(format!("--host={}", engine.endpoint));
-    command.args([
-        "compose",
-        "down",
-        "--cluster=false",
-        "--accept=stop",
-        "--project-name",
-        project,
-    ]);
-
-    let output = command.current_dir("/").stdin(Stdio::null()).output().await?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(())
+    let request = Request {
+        scope: Scope { cluster: Some(false), ..Scope::default() },
+        accepted_losses: [LossClass::Stop.to_string()].into(),
+        author: apps::author("").name,
+        ..Request::new(project, Change::Down(Down::default()))
+    };
+    let site = isopod_app_client::Client::new(async || {
+        Ok(Box::new(engine.dial().await?) as Box<dyn isopod_app_client::Stream>)
+    });
+    site.change(&request, |_| {}).await?.problem.map_or(Ok(()), |problem| Err(problem.into()))
 }

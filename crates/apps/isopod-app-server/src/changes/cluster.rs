@@ -1,9 +1,10 @@
 //! A change of an application on a cluster.
 
 use anyhow::{Result, bail};
-use isopod_app_api::{Caller, Change, Request, Verdict};
+use isopod_app::parent_of;
+use isopod_app_api::{Caller, Change, Down, Request, Verdict};
 use isopod_app_cluster::console::warn;
-use isopod_app_cluster::{Rollback, Selection};
+use isopod_app_cluster::{Removal, Rollback, Selection, Volumes};
 use isopod_app_service::{DataTarget, data_target};
 use isopod_compose::jobs::Run;
 
@@ -49,13 +50,14 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         Change::Down(terms) => {
             refuse_on_cluster("rmi", terms.images.is_some())?;
             refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
-            // Data on the cluster is deleted only by a command that names the cluster.
-            if terms.volumes && found.listing.has_volumes {
-                warn(
-                    "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
-                );
-            }
-            deployed.remove(services, is_dry_run, terms.now, &request.accepted_losses).await?;
+            let removal = Removal {
+                named: services,
+                is_dry_run,
+                volumes: volumes_of(found, request, terms),
+                skips_trash: terms.now,
+                accepted: request.accepted_losses.clone(),
+            };
+            deployed.remove(removal).await?;
         }
         Change::RunJob(terms) => {
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
@@ -68,6 +70,19 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)
+}
+
+/// Returns the fate of the claims in a `down`. Production's are deleted only by a request that names
+/// the cluster, and the application as a whole.
+fn volumes_of(found: &OnCluster, request: &Request, terms: &Down) -> Volumes {
+    let is_meant = request.scope.cluster == Some(true) || parent_of(&request.application).is_some();
+    if terms.volumes && is_meant && request.checkout.is_none() {
+        return Volumes::DeleteAll;
+    }
+    if terms.volumes && found.listing.has_volumes {
+        warn("the project's volumes on the cluster stay: `down --cluster --volumes` deletes them");
+    }
+    Volumes::Keep { flags: "--cluster --volumes" }
 }
 
 async fn roll_back(

@@ -3,6 +3,7 @@
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
 pub mod failover;
+pub mod health;
 pub mod objects;
 pub mod relocation;
 pub mod rotation;

@@ -12,6 +12,7 @@ use isopod_kube_types::core;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::health::Problem;
 use crate::routes::{MEMBERS, PREFIX, SERVER_NAME};
 use crate::simulate::SIMULATED;
 
@@ -96,14 +97,11 @@ impl Members {
         Ok(serde_json::from_value(members)?)
     }
 
-    /// Returns the faults of the control plane, as sentences without a final stop.
-    pub fn problems(&self) -> Vec<String> {
+    /// Returns the faults of the control plane.
+    pub fn problems(&self) -> Vec<Problem> {
         let down = self.servers.iter().filter(|server| !server.healthy);
-        let quorum = (!self.has_quorum).then(|| "the store has no quorum".to_owned());
-        quorum
-            .into_iter()
-            .chain(down.map(|server| format!("server {} is down", server.name)))
-            .collect()
+        let down = down.map(|server| Problem::ServerDown(server.name.clone()));
+        (!self.has_quorum).then_some(Problem::NoQuorum).into_iter().chain(down).collect()
     }
 
     /// Returns the number of members that vote.

@@ -1,13 +1,17 @@
 //! The flags that choose a server and an identity, and the client that they give.
 
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
+use http::{HeaderMap, HeaderValue};
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_kube_client::kubeconfig::Overrides;
 use isopod_kube_client::{Client, Config};
+use isopod_kube_inspect::{Api, ApiOptions};
 
-use crate::api::Api;
+/// The value of `-v` from which kubectl logs each request.
+const REQUEST_VERBOSITY: i64 = 6;
 
 pub(crate) const CONNECTION: &[Flag] = &[
     text("as", ' ', "User to impersonate"),
@@ -50,6 +54,42 @@ pub(crate) fn connect(flags: &Parsed, user: Option<&str>) -> Result<(Api, String
         config.identity = None;
     }
 
-    let client = Api::new(Client::new(&config, "kubectl")?, flags)?;
+    let client = Api::new(Client::new(&config, "kubectl")?, api_options(flags)?);
     Ok((client, flags.get("namespace").unwrap_or(&config.namespace).to_owned()))
+}
+
+fn api_options(flags: &Parsed) -> Result<ApiOptions> {
+    let mut impersonation = HeaderMap::new();
+    for (flag, header) in [
+        ("as", "impersonate-user"),
+        ("as-group", "impersonate-group"),
+        ("as-uid", "impersonate-uid"),
+    ] {
+        // Only groups add up. Of other repeated flags the last counts.
+        let names = flags.list(flag);
+        let overridden = if flag == "as-group" { 0 } else { names.len().saturating_sub(1) };
+        for name in names.iter().skip(overridden).filter(|name| !name.is_empty()) {
+            let value = HeaderValue::from_bytes(name.as_bytes());
+            impersonation.append(header, value.with_context(|| format!("invalid --{flag}"))?);
+        }
+    }
+    ensure!(
+        impersonation.is_empty() || impersonation.contains_key("impersonate-user"),
+        "--as-group and --as-uid need a user to impersonate; add --as"
+    );
+
+    let timeout = match flags.get("request-timeout") {
+        None => Duration::ZERO,
+        Some(text) => match text.parse() {
+            Ok(seconds) => Duration::from_secs(seconds),
+            Err(_) => {
+                isopod_base::units::parse_duration(text).context("invalid --request-timeout")?
+            }
+        },
+    };
+    Ok(ApiOptions {
+        impersonation,
+        timeout: Some(timeout).filter(|limit| !limit.is_zero()),
+        logs_requests: flags.int("v").is_some_and(|level| level >= REQUEST_VERBOSITY),
+    })
 }

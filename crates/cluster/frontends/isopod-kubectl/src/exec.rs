@@ -8,15 +8,15 @@ use isopod_command::output::{stderr, stdout};
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_http::encode;
 use isopod_kube_client::{Object, Resource};
+use isopod_kube_inspect::Api;
 use isopod_streams::{CHANNELS_V5, Output, Stream};
 use rustix::termios::{self, OptionalActions, Termios};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::api::Api;
 use crate::inspect::{default_container, find_pod};
 use crate::session::{CONNECTION, Session};
-use crate::streams::{BUFFER_BYTES, connect};
+use crate::streams::BUFFER_BYTES;
 use crate::{Action, Exit, notice};
 
 pub(crate) const INTERACTION: &[Flag] = &[
@@ -111,7 +111,7 @@ impl Process<'_> {
     /// Copies the streams until the process ends. A failure of the process is an [`Exit`].
     pub(crate) async fn run(self, client: &Api, output: &mut dyn Write) -> Result<()> {
         let [stdin, stdout, errors, status, sizes] =
-            connect(client, &self.path(), CHANNELS_V5).await?;
+            client.channels(&self.path(), CHANNELS_V5).await?;
 
         let _raw = (self.has_terminal && self.input.is_some()).then(RawMode::enter);
         if self.has_terminal {

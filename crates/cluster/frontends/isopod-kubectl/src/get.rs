@@ -4,9 +4,9 @@ use anyhow::{Context, Result, bail};
 use isopod_command::output::{align_from, sanitize};
 use isopod_command::{Operands, boolean, list, text};
 use isopod_kube_client::{Object, Query};
+use isopod_kube_inspect::Change;
 use serde_json::Value;
 
-use crate::api::Change;
 use crate::printer::{self, Printer};
 use crate::session::{CONNECTION, SELECTION, Session, Target};
 use crate::{Action, Failures, manifests, notice, say};

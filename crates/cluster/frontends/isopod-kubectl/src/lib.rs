@@ -4,7 +4,6 @@
 //! assert_eq!(isopod_kubectl::main(vec!["kubectl".into(), "--help".into()]), 0);
 //! ```
 
-mod api;
 mod apply;
 mod certificate;
 mod change;
@@ -156,7 +155,7 @@ pub fn explain_main(arguments: Vec<OsString>, conceal: Conceal) -> i32 {
     )
 }
 
-/// Runs `isopod kube-report`, through which `status` and `explain` ask about the cluster.
+/// Runs `isopod kube-report`, which gives the dashboard's page the cluster's problems.
 pub fn report_main(arguments: Vec<OsString>, conceal: Conceal) -> i32 {
     explain::CONCEAL.get_or_init(|| conceal);
     dispatch("isopod", &[&explain::REPORT], arguments)

@@ -10,9 +10,9 @@ use isopod_command::output::stdout;
 use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_http::encode;
 use isopod_kube_client::{Object, Resource};
+use isopod_kube_inspect::Lines;
 use serde_json::Value;
 
-use crate::api::Lines;
 use crate::inspect::{default_container, find_pod, find_pods};
 use crate::session::{CONNECTION, Session};
 use crate::{Action, Failures};

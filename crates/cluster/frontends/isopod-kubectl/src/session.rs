@@ -9,9 +9,9 @@ use http::Method;
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_kube_client::{Discovery, Key, Object, Query, Resource};
+use isopod_kube_inspect::Api;
 use serde_json::Value;
 
-use crate::api::Api;
 pub(crate) use crate::connection::CONNECTION;
 use crate::connection::connect;
 use crate::manifests;

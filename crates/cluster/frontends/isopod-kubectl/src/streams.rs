@@ -1,19 +1,18 @@
-//! `port-forward`, and the WebSocket channels that it shares with `exec`.
+//! `port-forward`.
 
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, header};
 use isopod_command::output::stdout;
 use isopod_command::{Operands, text};
 use isopod_kube_client::{Object, Resource};
-use isopod_streams::{Role, Stream, channels};
+use isopod_kube_inspect::Api;
+use isopod_streams::Stream;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::api::Api;
 use crate::inspect::find_pod;
 use crate::session::{CONNECTION, Session};
 use crate::{Action, say};
@@ -30,31 +29,6 @@ pub(crate) static PORT_FORWARD: Action = Action {
 };
 
 pub(crate) const BUFFER_BYTES: usize = 32 << 10;
-
-pub(crate) async fn connect<const COUNT: usize>(
-    client: &Api,
-    path: &str,
-    protocol: &'static str,
-) -> Result<[Stream; COUNT]> {
-    let fixed = [
-        (header::CONNECTION, "Upgrade"),
-        (header::UPGRADE, "websocket"),
-        (header::SEC_WEBSOCKET_VERSION, "13"),
-        (header::SEC_WEBSOCKET_PROTOCOL, protocol),
-    ];
-    let mut headers: HeaderMap =
-        fixed.map(|(name, value)| (name, HeaderValue::from_static(value))).into_iter().collect();
-    // Hexadecimal digits are base64 too, and with this ending they decode to 16 bytes.
-    headers.insert(
-        header::SEC_WEBSOCKET_KEY,
-        format!("{}A==", &isopod_base::id::full()[..21]).parse()?,
-    );
-    let connection = client.upgrade(path, headers).await?;
-    Ok(channels(Box::new(connection), Role::Client, COUNT as u8)
-        .await
-        .try_into()
-        .expect("as many as were asked for"))
-}
 
 async fn port_forward(session: Session) -> Result<()> {
     let (named, pod) = find_pod(&session, &session.flags.operands[0]).await?;
@@ -143,7 +117,7 @@ async fn serve(listener: TcpListener, client: Api, path: String) -> Result<()> {
 
 async fn forward(mut socket: TcpStream, client: &Api, path: &str) -> Result<()> {
     let [Stream { mut input, output }, mut errors] =
-        connect(client, path, "v4.channel.k8s.io").await?;
+        client.channels(path, "v4.channel.k8s.io").await?;
     // Each channel's first message repeats the port.
     tokio::join!(input.recv(), errors.input.recv());
     let (mut reader, mut writer) = socket.split();

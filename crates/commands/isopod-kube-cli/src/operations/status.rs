@@ -6,9 +6,9 @@ use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Operands, Parsed, boolean};
+use isopod_kube_operations::health::Health;
 use isopod_kube_operations::routes::PREFIX;
 use isopod_kube_operations::status::{Members, Node};
-use isopod_kube_operations::upgrade::{Overview, Phase};
 use serde_json::{Value, json};
 
 use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
@@ -44,63 +44,25 @@ pub(super) static REMOVE: Action = Action {
 };
 
 async fn status(flags: &Parsed) -> Result<()> {
-    let (is_json, client) = (wants_json(flags)?, connect(flags)?);
+    let is_json = wants_json(flags)?;
+    let client = connect(flags)?;
     let members = super::members(&client).await?;
-    let (nodes, overview) = match members.has_quorum {
-        true => (Node::list_among(&client, &members).await?, Overview::fetch(&client).await?),
-        false => Default::default(),
-    };
-    let mut problems = members.problems();
-    let unready = nodes.iter().filter(|node| !node.ready);
-    problems.extend(unready.map(|node| format!("node {} is not Ready", node.name)));
-    if members.has_quorum {
-        problems.extend(super::volumes::problems(&client, &members).await?);
-    }
-    let advice = advice(&members, &nodes);
+    let health = Health::examine(&client, members).await?;
+
     if is_json {
-        let upgrade = overview.upgrade.as_ref().map(|upgrade| {
-            json!({"phase": upgrade.phase, "target": upgrade.target.to_string(),
-                "done": overview.done(), "total": upgrade.total, "error": upgrade.error})
-        });
-        print_json(
-            &json!({"healthy": problems.is_empty(), "problems": problems, "advice": advice,
-            "servers": members.servers, "nodes": nodes, "upgrade": upgrade}),
-        )?;
+        print_json(&health.to_json())?;
     } else {
-        print_tables(&members, &nodes)?;
-        let notes = problems.iter().map(|problem| format!("Problem: {problem}"));
-        let notes = Vec::from_iter(notes.chain(advice).chain(upgrade_note(&overview)));
+        print_tables(&health.members, &health.nodes)?;
+        let mut notes = Vec::from_iter(health.problems.iter().map(|it| format!("Problem: {it}")));
+        notes.extend(health.advice());
+        notes.extend(health.upgrade_note().map(|note| format!("Upgrade to {note}")));
         if !notes.is_empty() {
             say("")?;
         }
         notes.iter().try_for_each(|note| say(note))?;
     }
-    ensure!(problems.is_empty() || !flags.on("check"), "the cluster is not healthy");
+    ensure!(health.problems.is_empty() || !flags.on("check"), "the cluster is not healthy");
     Ok(())
-}
-
-/// Returns the command that repairs each machine that is down.
-fn advice(members: &Members, nodes: &[Node]) -> Vec<String> {
-    if !members.has_quorum {
-        let advice = "Start the servers that are down. If they are gone for good, see \
-                      `isopod cluster recover --help`.";
-        return vec![advice.into()];
-    }
-
-    let is_up = |name: &str| members.servers.iter().any(|it| it.name == name && it.healthy);
-    let has_node = |name: &str| nodes.iter().any(|node| node.name == name);
-    let lost_nodes = nodes.iter().filter(|it| !it.ready && !it.simulated && !is_up(&it.name));
-    let lost_servers = members.servers.iter().filter(|it| !it.healthy && !has_node(&it.name));
-
-    let repairs = (lost_nodes.map(|node| (&node.name, "replace")))
-        .chain(lost_servers.map(|server| (&server.name, "remove")));
-    let sentence = |(name, verb): (&String, &str)| {
-        let name = sanitize(name);
-        format!(
-            "Start {name}. If it is gone for good, run `isopod cluster {verb} {name}` on a server."
-        )
-    };
-    repairs.map(sentence).collect()
 }
 
 fn print_tables(members: &Members, nodes: &[Node]) -> Result<()> {
@@ -136,18 +98,6 @@ fn print_tables(members: &Members, nodes: &[Node]) -> Result<()> {
     Ok(stdout().write_all(align(&text).as_bytes())?)
 }
 
-fn upgrade_note(overview: &Overview) -> Option<String> {
-    let upgrade = overview.upgrade.as_ref()?;
-    let state = match upgrade.phase {
-        Phase::Upgrading => format!("{} of {} machines are done", overview.done(), upgrade.total),
-        Phase::RollingBack => "its rollback is unfinished".into(),
-        Phase::RolledBack => "rolled back".into(),
-        Phase::Complete => return None,
-    };
-    let cause = upgrade.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
-    Some(format!("Upgrade to {}: {state}{cause}", upgrade.target))
-}
-
 async fn remove(flags: &Parsed) -> Result<()> {
     let (client, name) = (connect(flags)?, &flags.operands[0]);
     let members = super::members(&client).await?;
@@ -169,30 +119,4 @@ async fn remove(flags: &Parsed) -> Result<()> {
     say(&format!(
         "Removed {name}. Once its machine is off, free its pods with: isopod kubectl delete node {name}"
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use isopod_kube_operations::status::{Role, Server};
-
-    use super::*;
-
-    #[test]
-    fn each_lost_machine_gets_the_command_that_repairs_it() {
-        let server = |(name, healthy): (&str, bool)| Server {
-            name: name.into(),
-            role: Role::Follower,
-            address: String::new(),
-            version: String::new(),
-            healthy,
-        };
-        let servers = [("up", true), ("lost", false), ("witness", false)].map(server).into();
-        let nodes =
-            ["up", "lost", "agent"].map(|name| Node { name: name.into(), ..Node::default() });
-
-        let advice = advice(&Members { servers, has_quorum: true }, &nodes);
-        let commands = Vec::from_iter(advice.iter().filter_map(|text| text.split('`').nth(1)));
-        let expected = ["replace lost", "replace agent", "remove witness"];
-        assert_eq!(commands, expected.map(|words| format!("isopod cluster {words}")));
-    }
 }

@@ -9,13 +9,13 @@ use isopod_base::units::human_size;
 use isopod_command::output::{align, print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_client::{Client, Query};
+use isopod_kube_operations::health::has_replicated_claim;
 use isopod_kube_operations::objects;
-use isopod_kube_operations::status::Members;
 use isopod_kube_overlay::diagnosis::Problem;
 use isopod_kube_overlay::probe::{Path, Port};
-use isopod_kube_replicas::{Error, Group, PORTS, is_replicated, lack};
+use isopod_kube_replicas::{Group, PORTS, lack};
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{Node, PersistentVolumeClaim};
+use isopod_kube_types::core::Node;
 use serde_json::json;
 
 use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say};
@@ -49,7 +49,12 @@ pub(super) static PROMOTE: Action = Action {
 async fn list(flags: &Parsed) -> Result<()> {
     let is_json = wants_json(flags)?;
     let client = connect(flags)?;
-    let groups = examine(&client, None).await?;
+    let mut groups = Vec::new();
+    for group in Group::list(&client).await? {
+        let problems = group.examine(&client).await?;
+        groups.push((group, problems));
+    }
+
     if is_json {
         let describe = |(group, problems): &(Group, Vec<String>)| {
             json!({"name": group.title(), "copies": group.copies(), "primary": group.primary(),
@@ -94,39 +99,6 @@ async fn promote(flags: &Parsed) -> Result<()> {
     say(&format!("Recorded. `isopod cluster volumes list` says if {node} cannot use its copy."))
 }
 
-/// Returns each group with its problems. With the store's `members`, those include its quorum.
-async fn examine(
-    client: &Client,
-    members: Option<&Members>,
-) -> Result<Vec<(Group, Vec<String>)>, Error> {
-    let mut examined = Vec::new();
-    for group in Group::list(client).await? {
-        let mut problems = group.examine(client).await?;
-        if let Some(loss) = members.and_then(|it| it.fatal_loss([group.primary(), group.standby()]))
-        {
-            problems
-                .push(format!("the volumes of {} would not outlive a loss: {loss}", group.title()));
-        }
-        examined.push((group, problems));
-    }
-    Ok(examined)
-}
-
-/// Returns the problems of all groups.
-pub(super) async fn problems(client: &Client, members: &Members) -> Result<Vec<String>> {
-    match examine(client, Some(members)).await {
-        Ok(groups) => Ok(groups.into_iter().flat_map(|(_, problems)| problems).collect()),
-        Err(Error::Api(error)) if error.code() == 403 => {
-            // A user who sees no replicated claim has no reason to hear about the refusal.
-            if !has_visible_claim(client).await? {
-                return Ok(Vec::new());
-            }
-            Ok(vec!["this user may not read the state of the replicated volumes".to_owned()])
-        }
-        Err(error) => Ok(vec![isopod_base::chain(&error).to_string()]),
-    }
-}
-
 /// The one port that `doctor` probes on behalf of the whole range. It is the last that a group
 /// gets, so the probe does not disturb a DRBD connection.
 pub(crate) const PROBED_PORT: u16 = *PORTS.end();
@@ -152,7 +124,7 @@ impl Findings {
             })
         };
         let problems = nodes.iter().filter_map(problem).collect();
-        Ok(Self { is_in_use: has_visible_claim(client).await?, problems })
+        Ok(Self { is_in_use: has_replicated_claim(client).await?, problems })
     }
 
     /// Removes the result for [`PROBED_PORT`] from a path, and records a problem if it is blocked.
@@ -187,13 +159,5 @@ impl Findings {
             )?;
         }
         Ok(())
-    }
-}
-
-/// Returns whether this user can see a claim of the replicated class.
-async fn has_visible_claim(client: &Client) -> Result<bool> {
-    match objects::list::<PersistentVolumeClaim>(client, &Query::default()).await {
-        Err(error) if error.code() == 403 => Ok(false),
-        claims => Ok(claims?.iter().any(is_replicated)),
     }
 }

@@ -8,8 +8,8 @@ use isopod_command::{Command, Operands, Parsed, boolean, text};
 use serde_json::json;
 
 use super::{Action, on_machines};
+use crate::inventory::{self, Machine, Record};
 use crate::project::Project;
-use crate::storage::{self, Owner};
 use crate::{NONE, container, host, qemu, ui};
 
 pub(super) const COMMANDS: &[Action] = &[
@@ -125,27 +125,14 @@ fn status(flags: &Parsed) -> Result<()> {
 
 fn global_status(flags: &Parsed) -> Result<()> {
     ui::print(&format!("{:16} {:8} {:12} {:40} id", "name", "provider", "state", "directory"));
-    for instance in storage::instances()? {
-        let Owner { name, project, .. } = Owner::read(&instance)?;
-        let id = instance.file_name().unwrap_or_default().to_string_lossy();
-        let state = qemu::state(&instance);
-        ui::print(&format!("{name:16} {:8} {state:12} {:40} {id:.7}", "qemu", project.display()));
-    }
-
-    for file in host::children(&host::home()?.join("machines")) {
-        let entry = host::read_json(&file)?;
-        let [name, project, directory] =
-            ["name", "project", "directory"].map(|field| entry[field].as_str().unwrap_or_default());
-        let directory = Path::new(directory);
-        let (provider, state) = if directory.ends_with("docker") {
-            ("docker", container::state(directory).unwrap_or("unreachable"))
-        } else {
-            ("qemu", qemu::state(directory))
-        };
-        if state == "not_created" && flags.on("prune") {
-            std::fs::remove_file(file)?;
-        } else {
-            ui::print(&format!("{name:16} {provider:8} {state:12} {project}"));
+    for Machine { name, provider, state, project, record } in inventory::list()? {
+        let start = format!("{name:16} {provider:8} {state:12}");
+        match record {
+            Record::Instance(id) => ui::print(&format!("{start} {project:40} {id:.7}")),
+            Record::Index(file) if state == "not_created" && flags.on("prune") => {
+                std::fs::remove_file(file)?;
+            }
+            Record::Index(_) => ui::print(&format!("{start} {project}")),
         }
     }
     Ok(())

@@ -123,6 +123,7 @@ server() {
     on new nft delete table inet isopod-rehearsal
     fails 'refused' on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
     fails 'site take-over' at new status --check
+    says 'site take-over' at new explain
     # A reload of the firewall deletes every table.
     on new nft delete table inet isopod-rehearsal
     await on new nft list table inet isopod-rehearsal

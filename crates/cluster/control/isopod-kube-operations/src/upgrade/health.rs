@@ -51,7 +51,7 @@ impl<'a> Checks<'a> {
             let members = Members::fetch(client).await?;
             let is_down = members.servers.iter().any(|it| it.name == name && !it.healthy);
             if !members.has_quorum || is_down {
-                return Ok(members.problems().into_iter().next());
+                return Ok(members.problems().first().map(ToString::to_string));
             }
         }
 
@@ -88,7 +88,7 @@ pub(super) async fn control_plane_problem(
 ) -> Result<Option<String>, Error> {
     let mut members = Members::fetch(client).await?;
     members.servers.retain(|server| server.name != except);
-    Ok(members.problems().into_iter().next())
+    Ok(members.problems().first().map(ToString::to_string))
 }
 
 /// Cordons a node, unless it is cordoned already.

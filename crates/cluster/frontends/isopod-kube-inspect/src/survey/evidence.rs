@@ -15,8 +15,7 @@ use isopod_kube_client::{Key, Resource};
 use isopod_kube_diagnosis::{Cluster, ContainerKey, Inspection, VariableSource};
 use isopod_streams::CHANNELS_V5;
 
-use crate::session::Session;
-use crate::streams::connect;
+use crate::Api;
 
 const CONTAINERS_MAX: usize = 200;
 const CONCURRENCY: usize = 8;
@@ -32,7 +31,7 @@ pub(super) enum Exec {
 }
 
 /// Gives a cluster the evidence that it has missed, and returns what could not be read.
-pub(super) async fn gather(session: &Session, cluster: &mut Cluster, exec: Exec) -> Report {
+pub(super) async fn gather(api: &Api, cluster: &mut Cluster, exec: Exec) -> Report {
     let mut gaps = Report::default();
     let mut inspections = cluster.take_inspections();
     if inspections.len() > CONTAINERS_MAX {
@@ -51,17 +50,17 @@ pub(super) async fn gather(session: &Session, cluster: &mut Cluster, exec: Exec)
 
     let work = inspections.into_iter().zip(local).map(async |(inspection, mut seen)| {
         if seen.listeners.is_none() && inspection.running_id.is_some() && exec == Exec::Allowed {
-            let table = tokio::time::timeout(TIMEOUT, remote_listeners(session, &inspection.key));
+            let table = tokio::time::timeout(TIMEOUT, remote_listeners(api, &inspection.key));
             seen.listeners = table.await.ok().flatten();
         }
         for source in &inspection.sources {
-            let data = tokio::time::timeout(TIMEOUT, data(session, &inspection.key, source)).await;
+            let data = tokio::time::timeout(TIMEOUT, data(api, &inspection.key, source)).await;
             match data {
                 Ok(Ok(data)) => seen.variables.extend(source.variables(&data)),
                 _ => seen.lacks_variables = true,
             }
         }
-        let log = tokio::time::timeout(TIMEOUT, log(session, &inspection)).await;
+        let log = tokio::time::timeout(TIMEOUT, log(api, &inspection)).await;
         (inspection.key, seen, log.unwrap_or_else(|elapsed| Err(elapsed.into())))
     });
 
@@ -88,25 +87,25 @@ fn path(key: &ContainerKey, subresource: &str) -> String {
     format!("{pod}/{subresource}?container={}", encode(&key.container))
 }
 
-async fn log(session: &Session, inspection: &Inspection) -> Result<Vec<String>> {
+async fn log(api: &Api, inspection: &Inspection) -> Result<Vec<String>> {
     let path = format!(
         "{}&previous={}&tailLines={LOG_LINES}&limitBytes={LOG_BYTES_MAX}",
         path(&inspection.key, "log"),
         inspection.is_previous
     );
-    let body = session.client.open(Method::GET, &path, Bytes::new()).await?;
+    let body = api.open(Method::GET, &path, Bytes::new()).await?;
     Ok(last_lines(&body.bytes().await?))
 }
 
 /// Returns the text values of a ConfigMap or a Secret. An optional one may be missing.
 async fn data(
-    session: &Session,
+    api: &Api,
     container: &ContainerKey,
     source: &VariableSource,
 ) -> Result<BTreeMap<String, String>> {
     let resource = if source.is_secret { Resource::SECRETS } else { Resource::CONFIG_MAPS };
     let key = Key::new(&container.namespace, &source.name);
-    let mut object = session.client.find(&resource, &key).await?.unwrap_or_default();
+    let mut object = api.find(&resource, &key).await?.unwrap_or_default();
     let data: Option<BTreeMap<String, String>> = serde_json::from_value(object["data"].take())?;
     let data = data.unwrap_or_default();
     if !source.is_secret {
@@ -117,12 +116,11 @@ async fn data(
 }
 
 /// Returns `None` if the user may not exec, or the image has no `cat`.
-async fn remote_listeners(session: &Session, key: &ContainerKey) -> Option<Listeners> {
+async fn remote_listeners(api: &Api, key: &ContainerKey) -> Option<Listeners> {
     let command =
         ["cat", "/proc/net/tcp", "/proc/net/tcp6"].map(|it| format!("&command={}", encode(it)));
     let path = format!("{}&stdout=true{}", path(key, "exec"), command.concat());
-    let [_input, mut output, _errors, _status] =
-        connect(&session.client, &path, CHANNELS_V5).await.ok()?;
+    let [_input, mut output, _errors, _status] = api.channels(&path, CHANNELS_V5).await.ok()?;
 
     let mut table = Vec::new();
     while let Some(chunk) = output.input.recv().await {

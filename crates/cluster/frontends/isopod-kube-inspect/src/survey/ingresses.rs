@@ -6,7 +6,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use anyhow::Result;
 use isopod_certificates::Description;
 use isopod_diagnosis::{Certificate, Report};
 use isopod_kube_client::{Error, Key, Object, Query, Resource};
@@ -20,7 +19,7 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Meta, decode_lossy};
 use serde_json::Value;
 
-use crate::session::Session;
+use crate::Api;
 
 /// The kinds that [`judge`] needs.
 pub(super) const KINDS: [Resource; 3] =
@@ -61,7 +60,7 @@ impl isopod_kube_ingress::Cluster for Fetched {
 }
 
 pub(super) async fn judge(
-    session: &Session,
+    api: &Api,
     objects: Vec<Value>,
     cluster: &mut Cluster,
     report: &mut Report,
@@ -81,7 +80,7 @@ pub(super) async fn judge(
         annotations.map(|(name, _)| name).any(|name| name.ends_with(".middlewares"))
     };
     if objects.iter().any(names_middlewares) {
-        match session.client.list(&MIDDLEWARES, &Query::default()).await {
+        match api.list(&MIDDLEWARES, &Query::default()).await {
             Ok(all) => fetched.middlewares.extend(all.iter().map(typed)),
             Err(error) => is_complete = error.is_not_found(),
         }
@@ -103,7 +102,7 @@ pub(super) async fn judge(
             break routes;
         }
         for key in new {
-            match session.client.find(&Resource::SECRETS, &key).await {
+            match api.find(&Resource::SECRETS, &key).await {
                 Ok(secret) => fetched.secrets.extend(secret.map(|secret| (key, typed(&secret)))),
                 Err(_) => is_complete = false,
             }
@@ -146,14 +145,14 @@ fn served_ingresses<'a>(
 /// Reports the automatic certificate of each served host in one namespace or in all, so that an order
 /// that keeps failing is noticed. A host that has none yet gets one without dates.
 pub(super) async fn automatic_certificates(
-    session: &Session,
+    api: &Api,
     namespace: Option<&str>,
-) -> Result<Report> {
+) -> Result<Report, Error> {
     let list = async {
         let query = namespace.map_or_else(Query::default, Query::in_namespace);
-        let ingresses = session.client.list(&Resource::INGRESSES, &query).await?;
+        let ingresses = api.list(&Resource::INGRESSES, &query).await?;
         let ingresses = Vec::from_iter(ingresses.iter().map(typed));
-        let classes = session.client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
+        let classes = api.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
 
         // The Secret of any other host stays, and is not renewed.
         let served = served_ingresses(&ingresses, classes.iter());
@@ -163,7 +162,7 @@ pub(super) async fn automatic_certificates(
         }
 
         let query = Query::in_namespace(AUTOMATIC_CERTIFICATES);
-        let secrets = session.client.list(&Resource::SECRETS, &query).await?;
+        let secrets = api.list(&Resource::SECRETS, &query).await?;
         let of_host = |host: String| {
             let secret = secrets.iter().find(|it| it.annotation(HOST_ANNOTATION) == Some(&host));
             secret.and_then(|secret| certificate(&typed(secret))).unwrap_or_else(|| Certificate {

@@ -1,99 +1,69 @@
 //! The requests of one command: with impersonation, a time limit, a log and the server's warnings.
 
 use std::collections::HashSet;
+use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_TYPE, WARNING};
+use http::header::{self, ACCEPT, CONTENT_TYPE, WARNING};
 use http::{HeaderMap, HeaderValue, Method};
-use isopod_command::Parsed;
-use isopod_command::output::sanitize;
-use isopod_kube_client::{Body, Client, Error, Key, Object, Patch, Query, Resource, Upgraded};
+use isopod_command::output::{sanitize, stderr};
+use isopod_kube_client::{Body, Client, Error, Key, Object, Patch, Query, Resource};
+use isopod_streams::{Role, Stream};
 use serde_json::Value;
-
-use crate::notice;
 
 const JSON: &str = "application/json";
 const PAGE_SIZE: &str = "500";
-/// The value of `-v` from which kubectl logs each request.
-const REQUEST_VERBOSITY: i64 = 6;
 
-/// A client that follows the connection's flags.
+/// Options that apply to each request.
+#[derive(Clone, Default)]
+pub struct ApiOptions {
+    /// The `Impersonate-*` headers.
+    pub impersonation: HeaderMap,
+    /// The longest wait for one response.
+    pub timeout: Option<Duration>,
+    /// Whether each request is printed on standard error.
+    pub logs_requests: bool,
+}
+
+/// A client that prints the server's warnings.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub struct Api {
     client: Client,
-    impersonation: HeaderMap,
-    timeout: Option<Duration>,
-    logs_requests: bool,
+    options: ApiOptions,
     /// The warnings that were printed. Each is printed once.
     warnings: Arc<Mutex<HashSet<String>>>,
 }
 
 impl Api {
-    pub(crate) fn new(client: Client, flags: &Parsed) -> Result<Self> {
-        let mut impersonation = HeaderMap::new();
-        for (flag, header) in [
-            ("as", "impersonate-user"),
-            ("as-group", "impersonate-group"),
-            ("as-uid", "impersonate-uid"),
-        ] {
-            // Only groups add up. Of other repeated flags the last counts.
-            let names = flags.list(flag);
-            let overridden = if flag == "as-group" { 0 } else { names.len().saturating_sub(1) };
-            for name in names.iter().skip(overridden).filter(|name| !name.is_empty()) {
-                let value = HeaderValue::from_bytes(name.as_bytes());
-                impersonation.append(header, value.with_context(|| format!("invalid --{flag}"))?);
-            }
-        }
-        ensure!(
-            impersonation.is_empty() || impersonation.contains_key("impersonate-user"),
-            "--as-group and --as-uid need a user to impersonate; add --as"
-        );
-
-        let timeout = match flags.get("request-timeout") {
-            None => Duration::ZERO,
-            Some(text) => match text.parse() {
-                Ok(seconds) => Duration::from_secs(seconds),
-                Err(_) => {
-                    isopod_base::units::parse_duration(text).context("invalid --request-timeout")?
-                }
-            },
-        };
-        Ok(Self {
-            client,
-            impersonation,
-            timeout: Some(timeout).filter(|limit| !limit.is_zero()),
-            logs_requests: flags.int("v").is_some_and(|level| level >= REQUEST_VERBOSITY),
-            warnings: Arc::default(),
-        })
+    /// Wraps a connection.
+    pub fn new(client: Client, options: ApiOptions) -> Self {
+        Self { client, options, warnings: Arc::default() }
     }
 
     /// Returns the connection, whose requests impersonate nobody.
-    pub(crate) fn connection(&self) -> &Client {
+    pub fn connection(&self) -> &Client {
         &self.client
     }
 
-    pub(crate) fn server(&self) -> &str {
+    /// Returns the server's URL.
+    pub fn server(&self) -> &str {
         self.client.server()
     }
 
     /// Reads the server's resources, which are the same for every user.
-    pub(crate) async fn discover(&self) -> Result<isopod_kube_client::Discovery, Error> {
+    pub async fn discover(&self) -> Result<isopod_kube_client::Discovery, Error> {
         self.limit(isopod_kube_client::Discovery::fetch(&self.client)).await
     }
 
-    pub(crate) async fn get(&self, resource: &Resource, key: &Key) -> Result<Value, Error> {
+    /// Reads an object.
+    pub async fn get(&self, resource: &Resource, key: &Key) -> Result<Value, Error> {
         self.get_as(&resource.path(key), JSON).await
     }
 
     /// Reads an object that may not exist.
-    pub(crate) async fn find(
-        &self,
-        resource: &Resource,
-        key: &Key,
-    ) -> Result<Option<Value>, Error> {
+    pub async fn find(&self, resource: &Resource, key: &Key) -> Result<Option<Value>, Error> {
         match self.get(resource, key).await {
             Err(error) if error.is_not_found() => Ok(None),
             found => found.map(Some),
@@ -101,20 +71,17 @@ impl Api {
     }
 
     /// Reads JSON in the media type `accept`, such as a Table.
-    pub(crate) async fn get_as(&self, path: &str, accept: &'static str) -> Result<Value, Error> {
+    pub async fn get_as(&self, path: &str, accept: &'static str) -> Result<Value, Error> {
         self.exchange(Method::GET, path, (JSON, accept), &Value::Null).await
     }
 
-    pub(crate) async fn list(
-        &self,
-        resource: &Resource,
-        query: &Query,
-    ) -> Result<Vec<Value>, Error> {
+    /// Lists objects, each with its `apiVersion` and `kind`.
+    pub async fn list(&self, resource: &Resource, query: &Query) -> Result<Vec<Value>, Error> {
         Ok(self.list_with_version(resource, query).await?.0)
     }
 
-    /// Lists objects, each with its `apiVersion` and `kind`, and returns the list's version too.
-    pub(crate) async fn list_with_version(
+    /// Lists objects, and returns the list's version too.
+    pub async fn list_with_version(
         &self,
         resource: &Resource,
         query: &Query,
@@ -138,7 +105,7 @@ impl Api {
     }
 
     /// Watches for changes after a version. With an empty one, existing objects come first.
-    pub(crate) async fn watch(
+    pub async fn watch(
         &self,
         resource: &Resource,
         query: &Query,
@@ -148,44 +115,44 @@ impl Api {
         Ok(Watch(Lines::new(self.open(Method::GET, &path, Bytes::new()).await?)))
     }
 
-    pub(crate) async fn patch(
-        &self,
-        path: &str,
-        format: Patch,
-        patch: &Value,
-    ) -> Result<Value, Error> {
+    /// Changes the object at a path.
+    pub async fn patch(&self, path: &str, format: Patch, patch: &Value) -> Result<Value, Error> {
         self.exchange(Method::PATCH, path, (format.content_type(), JSON), patch).await
     }
 
     /// Sends JSON to any path. A null `body` sends none.
-    pub(crate) async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> Result<Value, Error> {
+    pub async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         self.exchange(method, path, (JSON, JSON), body).await
     }
 
     /// Sends bytes, and returns the response's body as a stream.
-    pub(crate) async fn open(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-    ) -> Result<Body, Error> {
+    pub async fn open(&self, method: Method, path: &str, body: Bytes) -> Result<Body, Error> {
         self.limit(self.request(method, path, (JSON, "application/json, */*"), body)).await
     }
 
-    /// Sends a request whose `headers` ask for an upgrade, and returns the connection.
-    pub(crate) async fn upgrade(
+    /// Opens the WebSocket channels of `exec`, `attach` or `portforward`.
+    pub async fn channels<const COUNT: usize>(
         &self,
         path: &str,
-        mut headers: HeaderMap,
-    ) -> Result<Upgraded, Error> {
-        headers.extend(self.impersonation.clone());
+        protocol: &'static str,
+    ) -> Result<[Stream; COUNT], Error> {
+        let mut headers = self.options.impersonation.clone();
+        for (name, value) in [
+            (header::CONNECTION, "Upgrade"),
+            (header::UPGRADE, "websocket"),
+            (header::SEC_WEBSOCKET_VERSION, "13"),
+            (header::SEC_WEBSOCKET_PROTOCOL, protocol),
+        ] {
+            headers.insert(name, HeaderValue::from_static(value));
+        }
+        // Hexadecimal digits are base64 too, and with this ending they decode to 16 bytes.
+        let key = format!("{}A==", &isopod_base::id::full()[..21]);
+        headers.insert(header::SEC_WEBSOCKET_KEY, key.parse().expect("it is ASCII"));
+
         self.log(&Method::GET, path);
-        Ok(self.limit(self.client.upgrade(Method::GET, path, headers)).await?.1)
+        let (_, connection) = self.limit(self.client.upgrade(Method::GET, path, headers)).await?;
+        let streams = isopod_streams::channels(Box::new(connection), Role::Client, COUNT as u8);
+        Ok(streams.await.try_into().expect("as many as were asked for"))
     }
 
     async fn exchange(
@@ -210,7 +177,7 @@ impl Api {
         (content_type, accept): (&'static str, &'static str),
         body: Bytes,
     ) -> Result<Body, Error> {
-        let mut headers = self.impersonation.clone();
+        let mut headers = self.options.impersonation.clone();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         headers.insert(ACCEPT, HeaderValue::from_static(accept));
 
@@ -221,7 +188,7 @@ impl Api {
         for header in response.headers().get_all(WARNING) {
             for text in warning_texts(&String::from_utf8_lossy(header.as_bytes())) {
                 if printed.insert(text.clone()) {
-                    notice(format!("Warning: {}", sanitize(&text)));
+                    notice(&format!("Warning: {}", sanitize(&text)));
                 }
             }
         }
@@ -229,17 +196,22 @@ impl Api {
     }
 
     async fn limit<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let Some(limit) = self.timeout else { return work.await };
+        let Some(limit) = self.options.timeout else { return work.await };
         tokio::time::timeout(limit, work).await.unwrap_or_else(|elapsed| {
             Err(Error::Transport { server: self.server().to_owned(), source: elapsed.into() })
         })
     }
 
     fn log(&self, method: &Method, path: &str) {
-        if self.logs_requests {
-            notice(format!("{method} {}{path}", self.server()));
+        if self.options.logs_requests {
+            notice(&format!("{method} {}{path}", self.server()));
         }
     }
+}
+
+fn notice(line: &str) {
+    // A closed standard error must not fail a request.
+    writeln!(stderr(), "{line}").ok();
 }
 
 /// Returns the quoted texts of a header such as `299 - "first", 299 - "second"` (RFC 7234).
@@ -257,18 +229,19 @@ fn warning_texts(header: &str) -> Vec<String> {
 }
 
 /// The lines of a response, as they arrive.
-pub(crate) struct Lines {
+pub struct Lines {
     body: Body,
     buffer: Vec<u8>,
 }
 
 impl Lines {
-    pub(crate) fn new(body: Body) -> Self {
+    /// Begins at the first line.
+    pub fn new(body: Body) -> Self {
         Self { body, buffer: Vec::new() }
     }
 
     /// Returns the next line with its newline, which the last one may lack.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let mut searched = 0;
         loop {
             if let Some(at) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
@@ -284,17 +257,19 @@ impl Lines {
 }
 
 /// An open watch.
-pub(crate) struct Watch(Lines);
+pub struct Watch(Lines);
 
 /// An object's state after a change, or its last one.
-pub(crate) struct Change {
-    pub(crate) object: Value,
-    pub(crate) is_deleted: bool,
+pub struct Change {
+    /// The object.
+    pub object: Value,
+    /// Whether it is gone.
+    pub is_deleted: bool,
 }
 
 impl Watch {
     /// Returns the next change, or `None` when the server ends the watch.
-    pub(crate) async fn next(&mut self) -> Result<Option<Change>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Change>, Error> {
         let Some(line) = self.0.next().await? else { return Ok(None) };
         let mut event: Value = serde_json::from_slice(&line)?;
         let object = event.get_mut("object").map(Value::take).unwrap_or_default();
