@@ -30,5 +30,5 @@ mod template;
 pub use command::{SERVERS_FILE, command, run, run_on};
 pub use console::Console;
 pub use generate::{DATABASES, Options, UnknownPort, check_domain, generate};
-pub use project::NewProject;
+pub use project::{IGNORE_FILE, NewProject};
 pub use template::{Conversion, SECRETS_FILE, convert};

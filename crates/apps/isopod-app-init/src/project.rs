@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use isopod_compose::FILE_NAMES;
 
+/// The only file of a new project that may exist already. Its new text includes the old one.
+pub const IGNORE_FILE: &str = ".dockerignore";
+
 /// The files of a new project. None is written yet.
 #[derive(Debug, Default)]
 pub struct NewProject {
@@ -11,7 +14,7 @@ pub struct NewProject {
     pub origin: String,
     /// The text of `compose.yaml`, without a `name`.
     pub compose: String,
-    /// The other files that the directory lacks, by their relative paths.
+    /// The other files, by their relative paths.
     pub others: BTreeMap<String, String>,
     /// The things that only a person can decide.
     pub notes: Vec<String>,

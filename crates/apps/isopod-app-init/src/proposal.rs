@@ -11,7 +11,7 @@ use crate::console::{Console, added};
 use crate::disk::{self, DEFAULT_MODE, Overlay, PRIVATE_MODE};
 use crate::draft::Draft;
 use crate::edit::{Edit, add_name};
-use crate::project::NewProject;
+use crate::project::{IGNORE_FILE, NewProject};
 use crate::template::{Conversion, SECRETS_FILE};
 
 const STORE: &str = "isopod env set --no-release";
@@ -49,8 +49,9 @@ impl Proposal {
         let NewProject { origin, compose, others, notes } = project;
         for (name, text) in others {
             let path = self.draft.directory().join(&name);
-            let is_free = path.symlink_metadata().is_err();
-            ensure!(is_free, "{} exists already: move it away", path.display());
+            let present = path.symlink_metadata().ok();
+            let may_write = present.is_none_or(|it| it.is_file() && name == IGNORE_FILE);
+            ensure!(may_write, "{} exists already: move it away", path.display());
             let reason = format!("for {origin}");
             self.files.push(NewFile { path, text, reason, is_secret: name == SECRETS_FILE });
         }
@@ -86,10 +87,28 @@ impl Proposal {
             .with_context(|| self.draft.path.display().to_string())
     }
 
-    /// Makes the changes that the guides ask for, and notes those that the layout does not allow.
+    /// Makes the changes that the guides ask for, and notes what only a person can do.
     pub(crate) fn follow_guides(&mut self, front: Option<&Front>) -> Result<()> {
         let file = self.parse()?;
-        let Advice { edits, notes } = file.advise(front);
+        self.apply(file.advise(front));
+        if file.name.is_none() {
+            self.pin_name();
+        }
+
+        let Draft { path, absorbed, .. } = &self.draft;
+        for file in absorbed {
+            self.notes.push(format!("delete {} once {} has it", file.display(), path.display()));
+        }
+        self.notes.extend(override_notes(self.draft.directory(), absorbed));
+
+        if let Err(error) = load(path, &self.draft.text).and_then(|it| it.generated_variables()) {
+            self.notes.push(format!("correct {}", isopod_base::chain(&error)));
+        }
+        Ok(())
+    }
+
+    /// Makes the edits, and notes those that the layout does not allow.
+    pub(crate) fn apply(&mut self, Advice { edits, notes }: Advice) {
         self.notes.extend(notes);
 
         let mut refused = Vec::<Edit>::new();
@@ -101,22 +120,8 @@ impl Proposal {
                 None => refused.push(edit),
             }
         }
-        if file.name.is_none() {
-            self.pin_name();
-        }
-
-        let Draft { path, absorbed, .. } = &self.draft;
-        for file in absorbed {
-            self.notes.push(format!("delete {} once {} has it", file.display(), path.display()));
-        }
         self.notes.extend(refused.iter().map(describe));
-        self.notes.extend(override_notes(self.draft.directory(), absorbed));
         self.is_incomplete = !refused.is_empty();
-
-        if let Err(error) = load(path, &self.draft.text).and_then(|it| it.generated_variables()) {
-            self.notes.push(format!("correct {}", isopod_base::chain(&error)));
-        }
-        Ok(())
     }
 
     /// Writes the project's present name into its file, or else leaves that as a note.

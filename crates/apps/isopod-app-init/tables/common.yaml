@@ -10,6 +10,17 @@
   match: '(\w+)'
   each: true
   environment: {'{{.it}}': '{{if .domain}}https://{{.domain}}{{else}}http://localhost:{{.port}}{{end}}'}
+# A directory `data` that Git ignores, or that Apache hides, has the files that the program writes.
+- {file: '\.gitignore', match: &ignores_data '(?m)^/?data(?:/\**)?\s*$', mark: writes_data}
+- {file: '\.gitignore', match: '(?m)^!/?data/[^.\s]', replace: {writes_data: ''}}
+- {file: 'data/\.htaccess', mark: writes_data}
+- {if: or .site .own_dockerfile, replace: {writes_data: ''}}
+- if: .writes_data
+  volumes: {files: /app/data}
+  note: 'the directory `data` becomes the volume `files`, which later releases leave as it is'
+- {if: .writes_data, file: '\.gitignore', match: *ignores_data, add: {ignored: 'data/* !data/.htaccess'}}
+- if: .guessed_port
+  note: 'the source names no port: unless the program listens on {{.port}}, pass --port'
 - if: and .postgres .mysql
   note: the dependencies allow PostgreSQL and MySQL, and the project has the first
 - file: '\.env\.(?:example|sample|template|dist)'

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_commands::first_up;
-use isopod_app_init::{Options, generate};
+use isopod_app_init::{IGNORE_FILE, Options, generate};
 use isopod_app_source::Source;
 use isopod_compose::FILE_NAMES;
 use isopod_docker_cli::output::{sanitize, stderr};
@@ -53,6 +53,9 @@ pub(super) async fn complete(
     // The deployment reports a project in no known language.
     let Some(project) = project else { return Ok(false) };
     for (path, text) in project.iter() {
+        if path == IGNORE_FILE && has(&path) {
+            std::fs::remove_file(top.join(path)).context("cannot replace .dockerignore")?;
+        }
         // This follows no link, and the generator names no directory behind one.
         let written =
             File::create_new(top.join(path)).and_then(|mut file| file.write_all(text.as_bytes()));

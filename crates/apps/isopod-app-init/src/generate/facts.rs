@@ -139,7 +139,8 @@ impl Facts {
         let commands = Vec::from_iter(commands.filter(|it| !it.is_empty())).join("\n");
 
         // Two containers at once can share neither a published port nor an SQLite file.
-        let can_overlap = self.has("domain") && self.has("check") && !self.has("sqlite");
+        let may_have_sqlite = self.has("sqlite") || self.has("writes_data");
+        let can_overlap = self.has("domain") && self.has("check") && !may_have_sqlite;
         let services = web.into_iter().chain(others).map(|(name, command)| Process {
             name,
             command,

@@ -21,7 +21,7 @@ use self::rule::Evidence;
 pub use self::table::DATABASES;
 use self::table::{COMMON_RULES, DATABASE_RULES, LANGUAGES, Language, PROCFILE_RULES, UNKNOWN};
 use crate::advice::only;
-use crate::project::NewProject;
+use crate::project::{IGNORE_FILE, NewProject};
 use crate::repository::Repository;
 
 const SQL_DATABASES: [&str; 3] = ["postgres", "mysql", "mariadb"];
@@ -53,7 +53,8 @@ pub(crate) struct Database {
 }
 
 /// Returns the files that make a directory a project, or `None` if its language is unknown and it
-/// has no Dockerfile. The files that it has are kept, apart from a compose file, which is not read.
+/// has no Dockerfile. The files that it has are kept, but a compose file is not read, and a
+/// .dockerignore is extended for a generated Dockerfile.
 ///
 /// # Errors
 /// A file is unreadable or invalid, the options are, or the source shows no way to start it.
@@ -230,16 +231,19 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     for (path, part) in &facts.files {
         others.insert(path.clone(), facts.render_part(part)?);
     }
+    others.retain(|path, _| !repository.has(path));
     let is_own = facts.has("own_dockerfile");
     if !is_own {
-        others.insert("Dockerfile".to_owned(), facts.render(language.dockerfile)?);
-        others.insert(".dockerignore".to_owned(), facts.render_part("dockerignore")?);
+        let dockerfile = facts.render(language.dockerfile)?;
+        let ignored = facts.render_part("dockerignore")?;
+        let own = own_ignore_rules(repository, language, &dockerfile)?;
+        others.insert(IGNORE_FILE.to_owned(), ignored + &own);
+        others.insert("Dockerfile".to_owned(), dockerfile);
     }
-    others.retain(|path, _| !repository.has(path));
 
     let compose = facts.render_part("compose")?;
     let mut notes = facts.notes;
-    if !others.contains_key(".dockerignore") {
+    if is_own {
         notes.extend(check_ignored(repository)?);
     }
     let local = repository.text(".env")?.unwrap_or_default();
@@ -253,10 +257,35 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     Ok(NewProject { origin, compose, others, notes })
 }
 
+/// Returns the lines of the repository's .dockerignore, which follow the generated ones and so overrule them.
+///
+/// They were written for another Dockerfile, so each manifest that this one needs gets an exception.
+fn own_ignore_rules(
+    repository: &Repository,
+    language: &Language,
+    dockerfile: &str,
+) -> Result<String> {
+    let Some(text) = repository.text(IGNORE_FILE)? else { return Ok(String::new()) };
+    let list = IgnoreList::parse(&text).context(IGNORE_FILE)?;
+
+    // `go.su[m]` copies a file that may be missing. An .npmrc stays out, since it may have a token.
+    let dockerfile = dockerfile.replace(".npmr[c]", "").replace(['[', ']'], "");
+    let copies = dockerfile.lines().filter(|line| line.starts_with("COPY "));
+    let copied = Vec::from_iter(copies.flat_map(str::split_whitespace));
+    let marker = whole(language.marker);
+    let is_needed = |path: &&String| copied.contains(&path.as_str()) || marker.is_match(path);
+
+    let mut rules = format!("\n# The repository's own rules\n{}\n", text.trim_end());
+    for path in repository.files.iter().filter(is_needed).filter(|path| list.excludes(path)) {
+        rules += &format!("!{path}\n");
+    }
+    Ok(rules)
+}
+
 /// Returns a note for each usual file of secrets that the repository's own .dockerignore lets into the image.
 fn check_ignored(repository: &Repository) -> Result<Vec<String>> {
-    let text = repository.text(".dockerignore")?.unwrap_or_default();
-    let list = IgnoreList::parse(&text).context(".dockerignore")?;
+    let text = repository.text(IGNORE_FILE)?.unwrap_or_default();
+    let list = IgnoreList::parse(&text).context(IGNORE_FILE)?;
     let usual = [".env", ".env.local", ".env.production", "production.env", "config/master.key"];
     let exposed = usual.into_iter().filter(|path| repository.has(path) && !list.excludes(path));
     Ok(exposed.map(|path| format!("if {path} has secrets, add it to .dockerignore")).collect())

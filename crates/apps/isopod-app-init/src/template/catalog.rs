@@ -105,6 +105,8 @@ fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
     for name in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
         command.env_remove(name);
     }
+    // A host asks for a login if the URL is mistyped, and the dashboard has nobody to answer.
+    command.env("GIT_TERMINAL_PROMPT", "0");
     let output =
         command.args(arguments).current_dir(directory).output().context("cannot run git")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

@@ -22,8 +22,10 @@ use isopod_yaml::{Node, Options, Style, Value};
 use self::catalog::Source;
 use self::tree::{children, entry};
 use crate::disk::Overlay;
+use crate::draft::Draft;
 use crate::generate::{check_domain, pattern};
 use crate::project::NewProject;
+use crate::proposal::Proposal;
 
 /// The file with a template's generated secrets, in the form that `isopod env set` reads.
 pub const SECRETS_FILE: &str = "secrets.env";
@@ -37,6 +39,20 @@ pub struct Conversion {
     pub host_access: Vec<String>,
     /// The variables that only the user can supply.
     pub required: Vec<String>,
+}
+
+impl Conversion {
+    /// Adds what `init` adds to every compose file, such as restart policies and a database's dump.
+    ///
+    /// # Errors
+    /// The compose file is invalid.
+    pub fn with_advice(mut self) -> Result<Self> {
+        let mut proposal = Proposal::new(Draft { text: self.project.compose, ..Draft::default() });
+        proposal.apply(proposal.parse()?.advise(None));
+        self.project.compose = proposal.draft.text;
+        self.project.notes.extend(proposal.notes);
+        Ok(self)
+    }
 }
 
 /// A template without the peculiarities of its format.

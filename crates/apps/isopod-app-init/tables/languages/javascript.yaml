@@ -52,7 +52,9 @@
     js_install: bun install --frozen-lockfile
     js_cache: /root/.bun/install/cache
 
-- {if: .js, file: '\.npmrc|\.yarnrc|bunfig\.toml|pnpm-workspace\.yaml', each: true, add: {js_manifests: '{{.path}}'}}
+# This one may have a token, and so be left out of the build.
+- {if: .js, file: '\.npmrc', add: {js_manifests: '.npmr[c]'}}
+- {if: .js, file: '\.yarnrc|bunfig\.toml|pnpm-workspace\.yaml', each: true, add: {js_manifests: '{{.path}}'}}
 # An installation that reads more than the manifests cannot come before the source.
 - {file: 'package\.json', match: '"(?:workspaces|preinstall|install|postinstall|prepare)" *:|"(?:file|link):', mark: js_needs_source}
 - {file: 'pnpm-workspace\.yaml', match: '(?m)^packages:', mark: js_workspaces}

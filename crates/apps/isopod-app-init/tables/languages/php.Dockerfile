@@ -51,12 +51,12 @@ SetEnvIf X-Forwarded-Proto ^https$ HTTPS=on
 {{end}}
 </Directory>
 {{if eq .document_root "."}}
-RedirectMatch 404 ^/(vendor/|composer\.(json|lock)$|\.(?!well-known/))
+RedirectMatch 404 ^/(vendor/|{{if .writes_data}}data/|{{end}}composer\.(json|lock)$|\.(?!well-known/))
 {{end}}
 END
 RUN echo 'Listen {{.port}}' >/etc/apache2/ports.conf \
     && a2enmod headers rewrite \
-    && install -d -o www-data -g www-data /app{{if .sqlite}} /data{{end}}
+    && install -d -o www-data -g www-data /app{{if .sqlite}} /data{{end}}{{if .writes_data}} /app/data{{end}}
 COPY {{if .composer}}--from=build --chown=www-data:www-data /app{{else}}--chown=www-data:www-data .{{end}} ./
 {{if .js_build}}
 COPY --from=assets --chown=www-data:www-data /app/{{.document_root}} {{.document_root}}

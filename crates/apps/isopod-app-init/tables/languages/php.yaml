@@ -1,5 +1,8 @@
+# The platform is often only the oldest version that a project supports, so one without security fixes comes last.
+- {file: 'composer\.json', key: /config/platform/php, match: '^(8\.[2-9]|9\.\d)', as: version}
+- {file: 'composer\.json', key: /require/php, match: '(?:^|[^.\d])8\b', choose: {version: &versions ['8.4', '8.3', '8.5', '8.2', '8.1', '7.4']}}
 - {file: 'composer\.json', key: /config/platform/php, match: '^(\d+\.\d+)', as: version}
-- {file: 'composer\.json', key: /require/php, choose: {version: ['8.4', '8.3', '8.5', '8.2', '8.1', '7.4']}}
+- {file: 'composer\.json', key: /require/php, choose: {version: *versions}}
 - {set: {version: '8.4', stop_signal: SIGTERM}}
 - {file: 'composer\.json', mark: composer, add: {ignored: vendor}}
 

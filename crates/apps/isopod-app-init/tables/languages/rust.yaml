@@ -27,8 +27,9 @@
 
 - {uses: rocket, mark: rocket}
 - {file: &sources '(?:[\w-]+/){0,2}src/.*\.rs', match: '"PORT"', mark: reads_port}
-- {if: not .reads_port, file: *sources, match: '(?:"0\.0\.0\.0(?::|",\s*)|\[0, 0, 0, 0\],\s*|"\[::\]:)(\d{2,5})\b', as: port}
+- {if: not .reads_port, file: *sources, match: '(?:"0\.0\.0\.0(?::|",\s*)|(?:\[0(?:, 0)+\]|\[0; [48]\]|new\(0(?:, 0)+\)|UNSPECIFIED)(?:\.into\(\)|\))?,\s*|"\[::\]:|"::",\s*)(\d{2,5})\b', as: port}
 - if: not .port
   file: *sources
-  match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])'
+  match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])|Ipv4Addr::(?:new\(127|LOCALHOST)'
   note: '{{.path}} listens on 127.0.0.1, which the proxy cannot reach: listen on 0.0.0.0, at the port in $PORT'
+- {if: not (or .port .reads_port .rocket .own_dockerfile), mark: guessed_port}

@@ -287,6 +287,86 @@ fn compiled_languages() {
 }
 
 #[test]
+fn python_is_as_old_as_its_pinned_wheels() {
+    for (pin, image) in [
+        ("psycopg2-binary==2.8.6", "python:3.9-slim"),
+        ("psycopg2-binary==2.9.9", "python:3.11-slim"),
+        ("psycopg2-binary==2.9.10", "python:3.13-slim"),
+    ] {
+        let requirements = format!("flask\n{pin}\n");
+        let files = [("requirements.txt", &*requirements), ("app.py", "app = Flask()")];
+        check(&files, "postgres web", &[image]);
+    }
+}
+
+#[test]
+fn an_old_platform_of_composer_gives_way_to_a_maintained_php() {
+    for (range, platform, image) in [
+        ("^7.4 || ^8.0", "7.4", "php:8.4-"),
+        (">=7.2.8", "7.3", "php:7.3-"),
+        (">=8.1", "8.2.0", "php:8.2-"),
+    ] {
+        let manifest = serde_json::json!({"require": {"php": range}, "config": {"platform": {"php": platform}}});
+        check(&[("composer.json", &manifest.to_string()), ("index.php", "")], "web", &[image]);
+    }
+}
+
+#[test]
+fn a_directory_of_data_outlives_a_release() {
+    let go = |ignored| [("go.mod", ""), ("main.go", "func main() {}"), (".gitignore", ignored)];
+    check(&go("/data/\n"), "web", &["- files:/app/data", "/app /app/data", "!start-first"]);
+    for tracked in ["data/cache\n", "data/*\n!data/posts.json\n", "database\n"] {
+        check(&go(tracked), "web", &["!/app/data"]);
+    }
+    check(
+        &[("index.php", ""), ("data/.htaccess", "")],
+        "web",
+        &["- files:/app/data", "www-data /app /app/data", "^/(vendor/|data/|"],
+    );
+}
+
+#[test]
+fn an_own_dockerignore_hides_secrets_and_no_manifest() {
+    let directory = Directory::with(&[
+        ("package.json", r#"{"scripts": {"start": "node ."}}"#),
+        ("package-lock.json", "{}"),
+        ("token.json", ""),
+        (".npmrc", ""),
+        (".dockerignore", "*.json\n.npmrc\n!public.pem"),
+    ]);
+    directory.init("--write").unwrap();
+
+    let ignored = IgnoreList::parse(&directory.read(".dockerignore")).unwrap();
+    let paths = ["package.json", "package-lock.json", "token.json", ".npmrc", "public.pem", ".env"];
+    let sent = Vec::from_iter(paths.into_iter().filter(|path| !ignored.excludes(path)));
+    assert_eq!(sent, ["package.json", "package-lock.json", "public.pem"]);
+}
+
+#[test]
+fn a_port_in_the_source_is_found() {
+    check(&[("go.mod", ""), ("main.go", "func main() {}")], "web", &["on 8080, pass --port"]);
+    for address in [
+        "run(([0, 0, 0, 0, 0, 0, 0, 0], 7001))",
+        "new(Ipv6Addr::UNSPECIFIED.into(), 7001)",
+        "new(IpAddr::V4(Ipv4Addr::new(0, 0, 0, 0)), 7001)",
+    ] {
+        let files = [("Cargo.toml", "[package]\nname = 'a'"), ("src/main.rs", address)];
+        check(&files, "web", &["port: 7001", "!--port"]);
+    }
+    check(
+        &[("go.mod", ""), ("main.go", "func main() { addr := \":7001\"")],
+        "web",
+        &["port: 7001"],
+    );
+}
+
+#[test]
+fn a_server_on_loopback_is_named() {
+    let source = ("src/main.rs", "SocketAddr::new(Ipv4Addr::new(127, 0, 0, 1).into(), 8820)");
+    check(&[("Cargo.toml", "[package]\nname = 'a'"), source], "web", &["listens on 127.0.0.1"]);
+}
+
+#[test]
 fn existing_files_stay() {
     let directory = Directory::with(&[
         ("package.json", r#"{"scripts": {"start": "node ."}, "dependencies": {"pg": "8"}}"#),
@@ -294,15 +374,13 @@ fn existing_files_stay() {
         (".env", "POSTGRES_PASSWORD=dev"),
     ]);
     let shown = directory.init("").unwrap();
-    assert_has(
-        &shown,
-        &["add it to .dockerignore", "gets POSTGRES_PASSWORD from .env", "127.0.0.1:3000:3000"],
-    );
+    assert_has(&shown, &["gets POSTGRES_PASSWORD from .env", "127.0.0.1:3000:3000"]);
     assert_eq!(directory.read("Dockerfile"), "");
 
     directory.write("Dockerfile", "FROM node\nCMD node .");
     assert_has(&directory.init("--domain a.test").unwrap_err(), &["--port"]);
-    directory.answer("", Some("a.test\n81\n\nyes\n")).unwrap();
+    let shown = directory.answer("", Some("a.test\n81\n\nyes\n")).unwrap();
+    assert_has(&shown, &["add it to .dockerignore"]);
     assert_has(
         &directory.read("compose.yaml"),
         &["port: 81", "DATABASE_URL", "x-stored-variables: true"],
