@@ -159,7 +159,10 @@ build_toolbox() (
     # zstd then has one copy of each loop, and not one for each level and processor: see its lib/README.md.
     CFLAGS="${CFLAGS:-} -DZSTD_NO_INLINE -DDYNAMIC_BMI2=0"
     CFLAGS="$CFLAGS -DHUF_FORCE_DECOMPRESS_X1 -DZSTD_FORCE_DECOMPRESS_SEQUENCES_SHORT"
-    release --target "$1" --package isobox --features minimal
+    # Even for size, LLVM inlines every function that has one caller. If that function has large values on
+    # its stack, the result is longer. The limit saves 100 KB.
+    inlining="target.$1.rustflags = ['-Cllvm-args=-inline-max-stacksize=100']"
+    release --config "$inlining" --target "$1" --package isobox --features minimal
 
     mkdir -p "$target/$1/release"
     ln -f "$target/$1/toolbox/isobox" "$target/$1/toolbox/isobox-minimal" "$target/$1/release/"

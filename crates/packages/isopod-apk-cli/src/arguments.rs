@@ -1,6 +1,7 @@
 //! apk's dialect of options: unique prefixes, `--no-` forms, and options before the command.
 
-use crate::commands::{COMMANDS, Command};
+use crate::Edition;
+use crate::commands::Command;
 use crate::context::Failure;
 use crate::options::{GLOBAL, Opt, Takes};
 
@@ -14,8 +15,11 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     /// Finds the command and parses the configuration file and `words`.
-    pub(crate) fn parse(words: &[String]) -> Result<(Option<&'static Command>, Self), Failure> {
-        let found = find_command(words);
+    pub(crate) fn parse(
+        edition: &Edition,
+        words: &[String],
+    ) -> Result<(Option<&'static Command>, Self), Failure> {
+        let found = find_command(edition, words);
         let command = found.map(|(_, command)| command);
         let own = command.into_iter().flat_map(|command| command.options.iter().copied().flatten());
         let table: Vec<&Opt> = own.chain(GLOBAL).collect();
@@ -194,7 +198,7 @@ fn find_long<'t>(table: &[&'t Opt], name: &str) -> Result<(&'t Opt, bool), Strin
 
 /// Returns the first operand if it names a command. A word after an option that is not global may be
 /// that option's value, and is passed over unless it names one.
-fn find_command(words: &[String]) -> Option<(usize, &'static Command)> {
+fn find_command(edition: &Edition, words: &[String]) -> Option<(usize, &'static Command)> {
     let table: Vec<&Opt> = GLOBAL.iter().collect();
     let mut words = words.iter().enumerate();
     let mut may_be_value = false;
@@ -204,8 +208,8 @@ fn find_command(words: &[String]) -> Option<(usize, &'static Command)> {
             (Some(""), _) => false,
             (Some(long), _) => Arguments::default().long(&table, long, &mut values).is_err(),
             (_, Some(letters)) => Arguments::default().short(&table, letters, &mut values).is_err(),
-            _ => match COMMANDS.iter().find(|command| command.name == word) {
-                Some(&command) => return Some((position, command)),
+            _ => match edition.commands().find(|command| command.name == word) {
+                Some(command) => return Some((position, command)),
                 None if may_be_value => false,
                 None => return None,
             },

@@ -59,6 +59,7 @@ pub(crate) struct Context<'a> {
     pub(crate) command: &'static Command,
     /// The command line as it was given.
     pub(crate) words: Vec<String>,
+    pub(crate) tls: isopod_apk_db::TlsSupport,
 }
 
 impl<'a> Context<'a> {
@@ -77,7 +78,7 @@ impl<'a> Context<'a> {
     /// Returns the options for reading the root.
     pub(crate) fn options(&self) -> Result<Options, Failure> {
         let arguments = &self.arguments;
-        let defaults = Options::default();
+        let defaults = Options::with_tls(self.tls);
         let path = |name| arguments.value(name).map(PathBuf::from);
         let seconds =
             |name| arguments.parsed(name, |text| text.parse().ok().map(Duration::from_secs));

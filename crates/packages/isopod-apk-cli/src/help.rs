@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use crate::commands::{COMMANDS, Command};
+use crate::Edition;
+use crate::commands::Command;
 use crate::options::{GLOBAL, Opt, Takes};
 
 /// Returns the line of `--version`. Scripts look for the name and version of apk-tools in it.
@@ -14,12 +15,12 @@ pub(crate) fn version() -> String {
     )
 }
 
-pub(crate) fn text(command: Option<&Command>, with_global: bool) -> String {
+pub(crate) fn text(edition: &Edition, command: Option<&Command>, with_global: bool) -> String {
     let mut text = version() + "\n\n";
     match command {
         None => {
             text += "Usage: apk [OPTIONS] COMMAND [ARGUMENTS]\n\nManage Alpine packages.\n\nCommands:\n";
-            for command in COMMANDS {
+            for command in edition.commands() {
                 // Writing to a `String` cannot fail, here or below.
                 let _ = writeln!(text, "  {:10} {}", command.name, command.summary);
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use isopod_apk_format::Error;
 use isopod_http::blocking::{Client, Response};
-use isopod_http::{Method, Request, StatusCode};
+use isopod_http::{Method, Request, StatusCode, TlsSupport};
 
 use crate::{Options, credentials};
 
@@ -22,6 +22,7 @@ pub(crate) struct Fetcher {
     client: OnceLock<Result<Client, String>>,
     timeout: Duration,
     check_certificate: bool,
+    tls: TlsSupport,
 }
 
 /// A download whose failures are marked as worth another attempt.
@@ -64,6 +65,7 @@ impl Fetcher {
             client: OnceLock::new(),
             timeout: options.timeout,
             check_certificate: options.check_certificate,
+            tls: options.tls,
         }
     }
 
@@ -158,7 +160,7 @@ impl Fetcher {
         options.authority_files.extend(file("SSL_CERT_FILE", "/etc/apk/ca.pem"));
         options.client_certificate = file("SSL_CLIENT_CERT_FILE", "/etc/apk/cert.pem")
             .zip(file("SSL_CLIENT_KEY_FILE", "/etc/apk/cert.key"));
-        Client::new(&options).map_err(|error| isopod_base::chain(&error).to_string())
+        Client::with_tls(&options, self.tls).map_err(|error| isopod_base::chain(&error).to_string())
     }
 }
 

@@ -44,6 +44,7 @@ pub use error::Error;
 pub use fetch::{download, in_parallel, local_path, printable};
 pub use file_tree::FileTree;
 pub use history::HistoryEntry;
+pub use isopod_http::TlsSupport;
 pub use lock::Lock;
 pub use options::{CommitOptions, Level, Options, Reporter};
 pub use repository::Repository;

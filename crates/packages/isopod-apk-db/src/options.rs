@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use isopod_apk_format::PublicKey;
+use isopod_http::TlsSupport;
 
 /// Options for [`Database::open`](crate::Database::open). Most are apk's global options.
 #[derive(Debug, Clone)]
@@ -48,6 +49,8 @@ pub struct Options {
     pub network: bool,
     /// Verify the certificates of HTTPS servers.
     pub check_certificate: bool,
+    /// The TLS code for HTTPS servers.
+    pub tls: TlsSupport,
     /// The longest wait for a server.
     pub timeout: Duration,
     /// Whether the root is lost at a reboot. By default the file system's type decides.
@@ -85,6 +88,14 @@ pub struct CommitOptions {
 
 impl Default for Options {
     fn default() -> Self {
+        Self::with_tls(TlsSupport::FULL)
+    }
+}
+
+impl Options {
+    /// Returns the defaults, without linking other TLS code than `tls`.
+    #[must_use]
+    pub fn with_tls(tls: TlsSupport) -> Self {
         Self {
             root: "/".into(),
             write: false,
@@ -106,6 +117,7 @@ impl Default for Options {
             refresh: true,
             network: true,
             check_certificate: true,
+            tls,
             timeout: Duration::from_secs(60),
             root_tmpfs: None,
             sync: None,

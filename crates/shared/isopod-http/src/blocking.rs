@@ -18,8 +18,8 @@ use http::{HeaderMap, StatusCode};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    ConfigError, Downgrade, Download, Error, Options, Request, RequestError, RetryPolicy, Url,
-    Verification,
+    ConfigError, Downgrade, Download, Error, Options, Request, RequestError, RetryPolicy,
+    TlsSupport, Url, Verification,
 };
 
 /// Sends requests and follows redirects. Clones share connections, also across threads.
@@ -38,12 +38,20 @@ impl Client {
 
     /// Like [`Client::new`], with other rules for verifying servers.
     pub fn verifying(options: &Options, verification: Verification) -> Result<Self, Error> {
+        Self::driving(crate::Client::new(options)?.with_verification(verification))
+    }
+
+    /// Like [`Client::new`], for a program that must be small.
+    pub fn with_tls(options: &Options, tls: TlsSupport) -> Result<Self, Error> {
+        Self::driving(crate::Client::with_tls(options, tls)?)
+    }
+
+    fn driving(inner: crate::Client) -> Result<Self, Error> {
         let runtime =
             Builder::new_current_thread().enable_io().enable_time().build().map_err(|error| {
                 ConfigError { what: "HTTP client".to_owned(), reason: error.to_string() }
             })?;
-        let inner = Arc::new(crate::Client::new(options)?.with_verification(verification));
-        Ok(Self { inner, runtime: Arc::new(runtime), retry: RetryPolicy::NEVER })
+        Ok(Self { inner: Arc::new(inner), runtime: Arc::new(runtime), retry: RetryPolicy::NEVER })
     }
 
     /// Builds a client with the system's CAs and the environment's proxies, which repeats reads by

@@ -47,7 +47,7 @@ pub(crate) async fn dial(
             stream = secure(stream, proxy.url.host(), settings).await?;
         }
         if proxy.socks {
-            stream = socks::connect(stream, url, proxy).await?;
+            socks::connect(&mut stream, url, proxy).await?;
         } else if url.scheme() == Scheme::Https {
             tunnel(&mut stream, url, proxy).await?;
         }

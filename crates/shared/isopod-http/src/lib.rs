@@ -63,6 +63,6 @@ pub use crate::proxy::ProxySettings;
 pub use crate::redirect::{Downgrade, MAX_REDIRECTS};
 pub use crate::retry::{Retries, RetryPolicy, Setback, retry_after};
 pub use crate::source::BlobSource;
-pub use crate::tls::{Trust, Verification};
+pub use crate::tls::{TlsSupport, Trust, Verification};
 pub use crate::transport::Client;
 pub use crate::url::{Scheme, Url, UrlError, encode, split_authority};

@@ -1,58 +1,90 @@
-//! Connections through a SOCKS5 proxy (RFC 1928).
+//! Connections through a SOCKS5 proxy (RFC 1928), with a password (RFC 1929).
+//!
+//! hyper-util has such a client, but it links glibc's `getaddrinfo`, which is 100 KB in the toolbox.
 
-use std::future::{Ready, ready};
-use std::io;
-use std::task::{Context, Poll};
+use std::net::IpAddr;
 
-use http::Uri;
-use hyper_util::client::legacy::connect::proxy::SocksV5;
-use hyper_util::rt::TokioIo;
-use tower_service::Service;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::dial::Stream;
 use crate::error::RequestError;
 use crate::proxy::Proxy;
-use crate::url::{Url, bracketed};
+use crate::url::Url;
 
-/// The library does not export this type by name.
-type SocksError = <SocksV5<Connected> as Service<Uri>>::Error;
+const VERSION: u8 = 5;
+const LOGIN_VERSION: u8 = 1;
+const METHOD_NONE: u8 = 0;
+const METHOD_PASSWORD: u8 = 2;
+const CONNECT: u8 = 1;
+const ATYP_IPV4: u8 = 1;
+const ATYP_NAME: u8 = 3;
+const ATYP_IPV6: u8 = 4;
 
-/// A connector that hands out one connection, which is already open.
-struct Connected(Option<Box<dyn Stream>>);
+/// The meanings of the reply codes from 1 on.
+const REFUSALS: [&str; 8] = [
+    "general server failure",
+    "connection not allowed",
+    "network unreachable",
+    "host unreachable",
+    "connection refused",
+    "TTL expired",
+    "command not supported",
+    "address type not supported",
+];
 
 /// Asks the proxy at the other end of `stream` to connect to the server of `url`. The proxy resolves
 /// the server's name.
 pub(crate) async fn connect(
-    stream: Box<dyn Stream>,
+    stream: &mut Box<dyn Stream>,
     url: &Url,
     proxy: &Proxy,
-) -> Result<Box<dyn Stream>, RequestError> {
-    let refused = |status| RequestError::Proxy { proxy: proxy.url.authority(), status };
-    let server = format!("{}:{}", bracketed(url.host()), url.port());
-    let server = server.parse::<Uri>().map_err(|error| refused(error.to_string()))?;
+) -> Result<(), RequestError> {
+    let refused =
+        |status: &str| RequestError::Proxy { proxy: proxy.url.authority(), status: status.into() };
+    let counted = |text: &str| match u8::try_from(text.len()) {
+        Ok(length) => Ok([&[length], text.as_bytes()].concat()),
+        Err(_) => Err(refused("a name or password is longer than 255 bytes")),
+    };
 
-    let mut socks = SocksV5::new(Uri::default(), Connected(Some(stream)));
-    if let Some((user, password)) = proxy.login.clone() {
-        socks = socks.with_auth(user, password);
+    let method = if proxy.login.is_some() { METHOD_PASSWORD } else { METHOD_NONE };
+    match (&exchange(stream, &[VERSION, 1, method], 2).await?[..], &proxy.login) {
+        ([VERSION, METHOD_NONE], _) => {}
+        ([VERSION, METHOD_PASSWORD], Some((user, password))) => {
+            let login = [vec![LOGIN_VERSION], counted(user)?, counted(password)?].concat();
+            if exchange(stream, &login, 2).await?[1] != 0 {
+                return Err(refused("credentials not accepted"));
+            }
+        }
+        ([VERSION, _], _) => return Err(refused("server does not support this authentication")),
+        _ => return Err(refused("not a SOCKS5 reply")),
     }
-    match socks.call(server).await {
-        Ok(tunnel) => Ok(tunnel.into_inner()),
-        // A broken connection may pass, unlike a refusal.
-        Err(SocksError::Io(cause)) => Err(RequestError::Io(cause)),
-        Err(refusal) => Err(refused(refusal.to_string())),
-    }
+
+    let (kind, address) = match url.host().parse::<IpAddr>() {
+        Ok(IpAddr::V4(address)) => (ATYP_IPV4, address.octets().to_vec()),
+        Ok(IpAddr::V6(address)) => (ATYP_IPV6, address.octets().to_vec()),
+        Err(_) => (ATYP_NAME, counted(url.host())?),
+    };
+    let request = [&[VERSION, CONNECT, 0, kind], &address[..], &url.port().to_be_bytes()].concat();
+
+    // The reply ends with the proxy's own address and port, which must not be left in the stream.
+    let address_bytes = match exchange(stream, &request, 4).await?[..] {
+        [VERSION, 0, _, ATYP_IPV4] => 4,
+        [VERSION, 0, _, ATYP_IPV6] => 16,
+        [VERSION, 0, _, ATYP_NAME] => usize::from(exchange(stream, &[], 1).await?[0]),
+        [VERSION, code @ 1..=8, ..] => return Err(refused(REFUSALS[usize::from(code - 1)])),
+        _ => return Err(refused("not a SOCKS5 reply")),
+    };
+    exchange(stream, &[], address_bytes + 2).await.map(drop)
 }
 
-impl Service<Uri> for Connected {
-    type Response = TokioIo<Box<dyn Stream>>;
-    type Error = io::Error;
-    type Future = Ready<io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _proxy: Uri) -> Self::Future {
-        ready(self.0.take().map(TokioIo::new).ok_or(io::ErrorKind::NotConnected.into()))
-    }
+/// Sends a message, and reads exactly `reply_bytes`.
+async fn exchange(
+    stream: &mut Box<dyn Stream>,
+    message: &[u8],
+    reply_bytes: usize,
+) -> Result<Vec<u8>, RequestError> {
+    stream.write_all(message).await.map_err(RequestError::Io)?;
+    let mut reply = vec![0; reply_bytes];
+    stream.read_exact(&mut reply).await.map_err(RequestError::Io)?;
+    Ok(reply)
 }

@@ -9,6 +9,8 @@ use std::time::SystemTime;
 
 use isopod_base::lock;
 use isopod_tls::{Identity, TlsError};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 
 use crate::error::{ConfigError, RequestError, io_words};
@@ -39,12 +41,38 @@ pub struct Verification {
     pub server_name: Option<String>,
 }
 
+/// The TLS code of a client. These are function pointers, so that a program links only what it uses.
+#[derive(Debug, Clone, Copy)]
+pub struct TlsSupport {
+    system_roots: fn() -> RootCertStore,
+    configure: Configure,
+}
+
+/// Makes the settings that trust these CAs, or else any server.
+type Configure = fn(Option<Arc<RootCertStore>>, Option<Identity>) -> Result<ClientConfig, TlsError>;
+
+impl TlsSupport {
+    /// Accepts what Go's client accepts.
+    pub const FULL: Self = Self {
+        system_roots: isopod_tls::system_roots,
+        configure: |roots, identity| match roots {
+            Some(roots) => isopod_tls::client(roots, identity),
+            None => isopod_tls::client_of_any(identity),
+        },
+    };
+
+    /// Leaves out the curve P-521, the CAs for a system that has none, and servers whose
+    /// certificate is marked as a CA's without being trusted itself.
+    pub const BASIC: Self = Self { system_roots: native_roots, configure: basic_config };
+}
+
 /// A host's settings, with the files that they were made from.
 type Cached = (HostFiles, Arc<ClientConfig>);
 
 /// Makes and keeps the settings.
 #[derive(Debug)]
 pub(crate) struct TlsSettings {
+    support: TlsSupport,
     directories: Vec<PathBuf>,
     authority_files: Vec<PathBuf>,
     client_certificate: Option<(PathBuf, PathBuf)>,
@@ -54,8 +82,9 @@ pub(crate) struct TlsSettings {
 }
 
 impl TlsSettings {
-    pub(crate) fn new(config: &Options) -> Self {
+    pub(crate) fn new(config: &Options, support: TlsSupport) -> Self {
         Self {
+            support,
             directories: config.certificate_directories.clone(),
             authority_files: config.authority_files.clone(),
             client_certificate: config.client_certificate.clone(),
@@ -99,10 +128,8 @@ impl TlsSettings {
             (None, Some((certificate, key))) => Some(isopod_tls::read_identity(certificate, key)?),
             (identity, _) => identity,
         };
-        let mut config = match insecure {
-            true => isopod_tls::client_of_any(identity)?,
-            false => isopod_tls::client(self.roots(files)?, identity)?,
-        };
+        let roots = if insecure { None } else { Some(self.roots(files)?) };
+        let mut config = (self.support.configure)(roots, identity)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(config)
     }
@@ -124,13 +151,42 @@ impl TlsSettings {
     fn system_roots(&self) -> Result<Arc<RootCertStore>, ConfigError> {
         let mut roots = match self.verification.without_system_roots {
             true => RootCertStore::empty(),
-            false => isopod_tls::system_roots(),
+            false => (self.support.system_roots)(),
         };
         for path in &self.authority_files {
             isopod_tls::add_authorities(&mut roots, path)?;
         }
         Ok(Arc::new(roots))
     }
+}
+
+fn native_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+fn basic_config(
+    roots: Option<Arc<RootCertStore>>,
+    identity: Option<Identity>,
+) -> Result<ClientConfig, TlsError> {
+    let unusable = |error: rustls::Error| TlsError::Settings(Box::new(error));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier: Arc<dyn ServerCertVerifier> = match roots {
+        Some(roots) => isopod_tls::trusting(roots, Arc::clone(&provider))?,
+        None => Arc::new(isopod_tls::CheckedCertificate::any(Arc::clone(&provider))),
+    };
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .map_err(unusable)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+
+    // The certificate is not parsed here, so it may be of version 1.
+    let Some(Identity { chain, key }) = identity else { return Ok(builder.with_no_client_auth()) };
+    let key = provider.key_provider.load_private_key(key).map_err(unusable)?;
+    let certified = SingleCertAndKey::from(CertifiedKey::new(chain, key));
+    Ok(builder.with_client_cert_resolver(Arc::new(certified)))
 }
 
 /// The files in `DIRECTORY/HOST[:PORT]/`.
@@ -276,6 +332,11 @@ mod tests {
 
     #[tokio::test]
     async fn trust_and_identity_come_from_the_hosts_directory() {
+        check_trust_and_identity(TlsSupport::FULL).await;
+        check_trust_and_identity(TlsSupport::BASIC).await;
+    }
+
+    async fn check_trust_and_identity(support: TlsSupport) {
         let directory = tempfile::tempdir().unwrap();
         if Command::new("openssl").arg("version").output().is_err() {
             isopod_testkit::skip("trust_and_identity", "openssl is not installed");
@@ -286,10 +347,9 @@ mod tests {
         let host = directory.path().join("certs.d").join(url.authority());
         fs::create_dir_all(&host).unwrap();
         // One value throughout: files are added and removed while it is in use.
-        let config = TlsSettings::new(&Options {
-            certificate_directories: vec![directory.path().join("certs.d")],
-            ..Options::default()
-        });
+        let certificate_directories = vec![directory.path().join("certs.d")];
+        let options = Options { certificate_directories, ..Options::default() };
+        let config = TlsSettings::new(&options, support);
         let untrusted = greet(&url, &config, false).await.unwrap_err();
         assert_eq!(
             untrusted,
@@ -331,7 +391,8 @@ mod tests {
             let answer = b"HTTP/1.0 400 Bad Request\r\n\r\n";
             let _ = tokio::io::AsyncWriteExt::write_all(&mut stream, answer).await;
         });
-        let error = greet(&url, &TlsSettings::new(&Options::default()), true).await.unwrap_err();
+        let config = TlsSettings::new(&Options::default(), TlsSupport::FULL);
+        let error = greet(&url, &config, true).await.unwrap_err();
         assert_eq!(error, "http: server gave HTTP response to HTTPS client");
     }
 }

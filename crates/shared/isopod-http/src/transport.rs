@@ -15,7 +15,7 @@ use crate::meter::Meter;
 use crate::options::{Options, Timeouts};
 use crate::pool::{Connection, Key, Lease, Pool};
 use crate::proxy::ProxySettings;
-use crate::tls::{TlsSettings, Trust, Verification};
+use crate::tls::{TlsSettings, TlsSupport, Trust, Verification};
 use crate::url::{Scheme, Url};
 
 /// The number of times that an upload's progress is checked within the limit on silence.
@@ -34,6 +34,10 @@ pub struct Client {
 impl Client {
     /// Checks the options. Connects to nothing.
     pub fn new(config: &Options) -> Result<Self, ConfigError> {
+        Self::with_tls(config, TlsSupport::FULL)
+    }
+
+    pub(crate) fn with_tls(config: &Options, tls: TlsSupport) -> Result<Self, ConfigError> {
         let user_agent = HeaderValue::from_str(&config.user_agent).map_err(|_| ConfigError {
             what: format!("user agent {:?}", config.user_agent),
             reason: "expected visible ASCII characters".to_owned(),
@@ -42,7 +46,7 @@ impl Client {
             user_agent,
             timeouts: config.timeouts.clone(),
             proxies: config.proxies.clone(),
-            tls: TlsSettings::new(config),
+            tls: TlsSettings::new(config, tls),
             pool: Arc::default(),
         })
     }

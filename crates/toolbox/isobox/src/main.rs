@@ -24,6 +24,6 @@ static APPLETS: [Applet; ALL.len()] = without_usage(ALL);
 
 fn main() -> ExitCode {
     #[cfg(feature = "packages")]
-    packages::run_if_called();
+    packages::run_if_called(isopod_apk_cli::main);
     ExitCode::from(front::main(Registry::new(&APPLETS, &USAGE), std::env::args_os()))
 }

@@ -30,6 +30,6 @@ static USAGE: [u8; PACKED.length] = PACKED.bytes();
 static APPLETS: [Applet; CORE.len()] = without_usage(CORE);
 
 fn main() -> ExitCode {
-    packages::run_if_called();
+    packages::run_if_called(isopod_apk_cli::minimal_main);
     ExitCode::from(front::main(Registry::new(&APPLETS, &USAGE), std::env::args_os()))
 }

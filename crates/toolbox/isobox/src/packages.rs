@@ -3,10 +3,11 @@
 //! It is in no list of applets and `--install` does not link it, because scripts recognise a
 //! distribution by its package manager.
 
+use std::ffi::OsString;
 use std::path::Path;
 
-/// Runs apk and exits, if the program was called as `apk` or as `isobox apk`.
-pub(crate) fn run_if_called() {
+/// Runs `apk` and exits, if the program was called as `apk` or as `isobox apk`.
+pub(crate) fn run_if_called(apk: fn(Vec<OsString>) -> i32) {
     let mut words = std::env::args_os();
     let called = words.next().unwrap_or_default();
     let skipped = match Path::new(&called).file_name().and_then(|name| name.to_str()) {
@@ -15,5 +16,5 @@ pub(crate) fn run_if_called() {
         _ => return,
     };
     isobox_applet::identity::drop_privileges();
-    std::process::exit(isopod_apk_cli::main(std::env::args_os().skip(skipped).collect()));
+    std::process::exit(apk(std::env::args_os().skip(skipped).collect()));
 }

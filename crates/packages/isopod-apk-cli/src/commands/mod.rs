@@ -30,8 +30,8 @@ pub(crate) struct Command {
     pub(crate) run: fn(&Context<'_>) -> Status,
 }
 
-/// All commands, in the order of the help.
-pub(crate) const COMMANDS: &[&Command] = &[
+/// The commands that manage a root, in the order of the help.
+pub(crate) const MANAGING: &[&Command] = &[
     &add::ADD,
     &del::DEL,
     &upgrade::FIX,
@@ -55,10 +55,8 @@ pub(crate) const COMMANDS: &[&Command] = &[
     &files::MANIFEST,
     &files::EXTRACT,
     &files::VERIFY,
-    &mkpkg::MKPKG,
-    &index::MKNDX,
-    &index::INDEX,
-    &index::CONVNDX,
-    &adb::ADBDUMP,
-    &adb::ADBSIGN,
 ];
+
+/// The commands that make packages and indexes.
+pub(crate) const BUILDING: &[&Command] =
+    &[&mkpkg::MKPKG, &index::MKNDX, &index::INDEX, &index::CONVNDX, &adb::ADBDUMP, &adb::ADBSIGN];
