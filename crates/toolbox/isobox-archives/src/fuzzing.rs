@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::codec::Bzip2Reader;
 use crate::stream::Stream;
 use crate::{ar as ar_archive, cpio as cpio_archive, zip as zip_archive};
 use isopod_archive::Source;
@@ -27,6 +28,13 @@ pub fn ar(bytes: &[u8]) {
     while let Ok(Some(_)) = reader.next() {
         while reader.chunk(u64::MAX).is_ok_and(|chunk| !chunk.is_empty()) {}
     }
+}
+
+/// Decompresses at most 16 MiB of `bytes` as bzip2.
+pub fn bzip2(bytes: &[u8]) {
+    // What matters is that it returns.
+    let _ =
+        std::io::copy(&mut Bzip2Reader::new(Box::new(bytes)).take(16 << 20), &mut std::io::sink());
 }
 
 /// Reads `bytes` as a zip archive: its directory, and at most 16 MiB of each member.

@@ -4,10 +4,13 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
-use sha2::digest::DynDigest;
+use sha2::Digest;
+
+use crate::cksum::feed;
+use crate::md5::Md5;
 
 macro_rules! checksums {
-    ($($constant:ident, $function:ident, $name:literal, $algorithm:literal, $new:expr;)*) => {
+    ($($constant:ident, $function:ident, $name:literal, $algorithm:literal, $bits:literal, $digest:expr;)*) => {
         $(
             /// An applet that prints or verifies the checksums of one algorithm.
             pub(crate) const $constant: Applet = Applet::new(
@@ -28,19 +31,19 @@ macro_rules! checksums {
             );
 
             fn $function(cx: &mut Context<'_>) -> Result<Status> {
-                run(cx, &Algorithm { name: $algorithm, new: || $new }, &OPTIONS)
+                run(cx, &Algorithm { name: $algorithm, bits: $bits, digest: $digest }, &OPTIONS)
             }
         )*
     };
 }
 
 checksums! {
-    MD5SUM, md5sum, "md5sum", "MD5", Box::new(md5::Md5::default());
-    SHA1SUM, sha1sum, "sha1sum", "SHA1", Box::new(sha1::Sha1::default());
-    SHA224SUM, sha224sum, "sha224sum", "SHA224", Box::new(sha2::Sha224::default());
-    SHA256SUM, sha256sum, "sha256sum", "SHA256", Box::new(sha2::Sha256::default());
-    SHA384SUM, sha384sum, "sha384sum", "SHA384", Box::new(sha2::Sha384::default());
-    SHA512SUM, sha512sum, "sha512sum", "SHA512", Box::new(sha2::Sha512::default());
+    MD5SUM, md5sum, "md5sum", "MD5", 128, md5;
+    SHA1SUM, sha1sum, "sha1sum", "SHA1", 160, digest::<sha1::Sha1>;
+    SHA224SUM, sha224sum, "sha224sum", "SHA224", 224, digest::<sha2::Sha224>;
+    SHA256SUM, sha256sum, "sha256sum", "SHA256", 256, digest::<sha2::Sha256>;
+    SHA384SUM, sha384sum, "sha384sum", "SHA384", 384, digest::<sha2::Sha384>;
+    SHA512SUM, sha512sum, "sha512sum", "SHA512", 512, digest::<sha2::Sha512>;
 }
 
 /// The `sha3sum` applet, which prints or verifies SHA-3 checksums.
@@ -70,17 +73,17 @@ const SHA3_OPTIONS: Spec = Spec::new(
 );
 
 fn sha3sum(cx: &mut Context<'_>) -> Result<Status> {
-    let algorithm = Algorithm { name: "SHA3-224", new: || Box::new(sha3::Sha3_224::default()) };
+    let algorithm = Algorithm { name: "SHA3-224", bits: 224, digest: digest::<sha3::Sha3_224> };
     run(cx, &algorithm, &SHA3_OPTIONS)
 }
 
 /// Returns the algorithm that `-a` selects.
 fn sha3(bits: &str) -> Result<Algorithm> {
     Ok(match bits {
-        "224" => Algorithm { name: "SHA3-224", new: || Box::new(sha3::Sha3_224::default()) },
-        "256" => Algorithm { name: "SHA3-256", new: || Box::new(sha3::Sha3_256::default()) },
-        "384" => Algorithm { name: "SHA3-384", new: || Box::new(sha3::Sha3_384::default()) },
-        "512" => Algorithm { name: "SHA3-512", new: || Box::new(sha3::Sha3_512::default()) },
+        "224" => Algorithm { name: "SHA3-224", bits: 224, digest: digest::<sha3::Sha3_224> },
+        "256" => Algorithm { name: "SHA3-256", bits: 256, digest: digest::<sha3::Sha3_256> },
+        "384" => Algorithm { name: "SHA3-384", bits: 384, digest: digest::<sha3::Sha3_384> },
+        "512" => Algorithm { name: "SHA3-512", bits: 512, digest: digest::<sha3::Sha3_512> },
         _ => return Err(Error::message(format!("bad -a {bits}: expected 224, 256, 384 or 512"))),
     })
 }
@@ -89,7 +92,8 @@ fn sha3(bits: &str) -> Result<Algorithm> {
 #[derive(Clone, Copy)]
 struct Algorithm {
     name: &'static str,
-    new: fn() -> Box<dyn DynDigest>,
+    bits: usize,
+    digest: fn(&mut Input<'_>) -> Result<Vec<u8>>,
 }
 
 /// The options of the checksum applets.
@@ -146,17 +150,19 @@ fn run(cx: &mut Context<'_>, algorithm: &Algorithm, options: &'static Spec) -> R
 
 /// Returns the input's digest in hexadecimal.
 fn sum(input: &mut Input<'_>, algorithm: Algorithm) -> Result<String> {
-    let mut digest = (algorithm.new)();
-    loop {
-        let chunk = input.chunk().map_err(Error::read)?;
-        if chunk.is_empty() {
-            break;
-        }
-        digest.update(chunk);
-        let length = chunk.len();
-        input.consume(length);
-    }
-    Ok(isopod_base::hex::encode(digest.finalize()))
+    (algorithm.digest)(input).map(isopod_base::hex::encode)
+}
+
+fn digest<D: Digest>(input: &mut Input<'_>) -> Result<Vec<u8>> {
+    let mut hash = D::new();
+    feed(input, |bytes| hash.update(bytes))?;
+    Ok(hash.finalize().to_vec())
+}
+
+fn md5(input: &mut Input<'_>) -> Result<Vec<u8>> {
+    let mut hash = Md5::new();
+    feed(input, |bytes| hash.update(bytes))?;
+    Ok(hash.finish())
 }
 
 /// Prints one line of a checksum list.
@@ -214,7 +220,7 @@ fn check(
     algorithm: Algorithm,
     style: &Style,
 ) -> Result<()> {
-    let length = (algorithm.new)().output_size() * 2;
+    let length = algorithm.bits / 4;
     let mut tally = Tally::default();
     let mut number = 0;
     while let Some(line) = list.line(b'\n').map_err(|error| Error::path(name, error))? {

@@ -70,7 +70,7 @@ fn posix_update(tables: &Tables, mut crc: u32, bytes: &[u8]) -> u32 {
 }
 
 /// Feeds a file to `update` and returns its size.
-fn feed(input: &mut Input<'_>, mut update: impl FnMut(&[u8])) -> Result<u64> {
+pub(crate) fn feed(input: &mut Input<'_>, mut update: impl FnMut(&[u8])) -> Result<u64> {
     let mut size = 0;
     loop {
         let chunk = input.chunk().map_err(Error::read)?;

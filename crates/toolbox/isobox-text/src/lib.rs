@@ -2,6 +2,7 @@
 
 use isobox_applet::Applet;
 
+mod md5;
 mod positions;
 mod tabs;
 

@@ -15,7 +15,7 @@ use std::io::{self, BufRead, Read, Write};
 pub(crate) use self::bzip2::{Bzip2Reader, Bzip2Writer};
 pub(crate) use self::gzip::{GzipReader, GzipWriter};
 pub(crate) use self::inflate::InflateReader;
-pub(crate) use self::xz::{LzmaWriter, XzWriter};
+use self::xz::{XzReader, XzWriter};
 pub(crate) use self::zstd::ZstdWriter;
 
 /// A compression format.
@@ -97,8 +97,8 @@ impl Codec {
         Ok(match self {
             Self::Gzip => Box::new(GzipReader::new(input)),
             Self::Bzip2 => Box::new(Bzip2Reader::new(input)),
-            Self::Xz => Box::new(xz::xz_reader(input)),
-            Self::Lzma => Box::new(xz::lzma_reader(input)?),
+            Self::Xz => Box::new(XzReader::xz(input)?),
+            Self::Lzma => Box::new(XzReader::lzma(input)?),
             Self::Zstd => Box::new(zstd::reader(input)?),
             Self::Lzw => Box::new(lzw::LzwReader::new(input)?),
         })
@@ -115,8 +115,8 @@ impl Codec {
         Ok(match self {
             Self::Gzip => Box::new(GzipWriter::new(output, small(6), None, 0)?),
             Self::Bzip2 => Box::new(Bzip2Writer::new(output, small(9))),
-            Self::Xz => Box::new(XzWriter::new(output, small(6))?),
-            Self::Lzma => Box::new(LzmaWriter::new(output, small(6))?),
+            Self::Xz => Box::new(XzWriter::xz(output, small(6))?),
+            Self::Lzma => Box::new(XzWriter::lzma(output, small(6))?),
             Self::Zstd => Box::new(ZstdWriter::new(output, level.unwrap_or(3))?),
             Self::Lzw => {
                 return Err(io::Error::other("writing the compress (.Z) format is not supported"));
