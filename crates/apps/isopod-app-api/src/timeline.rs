@@ -159,6 +159,18 @@ pub enum TimelineEventKind {
     Other,
 }
 
+/// A person's command that does not pass through the API. It has no arguments, which may hold secrets.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Action {
+    /// `USER@HOST`, as the client reports it.
+    pub author: String,
+    /// The command and its service, such as `compose exec db`.
+    pub command: String,
+    /// The application's namespace, if it is on the cluster.
+    pub namespace: Option<String>,
+}
+
 /// A search in an application's logs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail};
 use isopod_app_cluster::Exec;
 use isopod_app_commands::flags::{CLUSTER, PROJECT};
+use isopod_client::api::apps::Place;
 use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, switch_on, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -16,6 +17,7 @@ use isopod_docker_types::ContainerSummary;
 
 use super::cluster::{self, Location};
 use super::each::run;
+use super::site::note_action;
 
 static EXEC_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run in the background"),
@@ -129,7 +131,14 @@ async fn exec(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let detach = flags.on("detach");
     let terminal = !flags.on("no-tty") && !detach && stdin_is_terminal() && stdout().is_terminal();
 
-    let container = match cluster::locate(&session, &flags, &flags.operands[..1]).await? {
+    let location = cluster::locate(&session, &flags, &flags.operands[..1]).await?;
+    let (name, place) = match &location {
+        Location::Engine(project, _) => (&project.name, Place::Engine),
+        Location::Cluster(found) => (&found.project.name, found.deployed.place()),
+    };
+    note_action(&session, &flags, "exec", name, place).await;
+
+    let container = match location {
         Location::Engine(project, _) => {
             let all = all_containers(&session.client, &project.name).await?;
             select(all, &flags, service)?[0].name().to_owned()

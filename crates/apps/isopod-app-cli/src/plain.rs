@@ -25,17 +25,11 @@ pub(super) static CHECKPOINTS: Command = checkpoints::CHECKPOINTS.with_action(|s
 });
 
 pub(super) static FORK: Command = fork::FORK.with_action(|session, flags| {
-    Box::pin(async move {
-        let site = match fork::named_application(&flags)? {
-            Some(name) => site::open(&session, &flags, name)?,
-            None => application(&session, &flags).await?,
-        };
-        fork::run(&site).await
-    })
+    Box::pin(async move { fork::run(&named_application(&session, &flags).await?).await })
 });
 
 pub(super) static TIMELINE: Command = timeline::TIMELINE.with_action(|session, flags| {
-    Box::pin(async move { timeline::run(&application(&session, &flags).await?).await })
+    Box::pin(async move { timeline::run(&named_application(&session, &flags).await?).await })
 });
 
 pub(super) static SEARCH_LOGS: Command = logs::SEARCH.with_action(|session, flags| {
@@ -75,7 +69,21 @@ async fn application<'a>(session: &'a Session, flags: &'a Parsed) -> Result<Site
     site::open(session, flags, &cluster::read_project(session, flags, &[]).await?.project.name)
 }
 
+/// The same for a command whose operand may name it.
+async fn named_application<'a>(session: &'a Session, flags: &'a Parsed) -> Result<Site<'a>> {
+    match fork::named_application(flags)? {
+        Some(name) => site::open(session, flags, name),
+        None => application(session, flags).await,
+    }
+}
+
 async fn list_releases(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    if let Some(name) = releases::named_application(&flags) {
+        let site = site::open(&session, &flags, name)?;
+        let Some(app) = site.app().await? else { bail!(releases::no_release(name)) };
+        return releases::list(&site, &app).await;
+    }
+
     let flags = match Checkout::of(&session, &flags)? {
         Some(checkout) => checkout.last_deployed(RELEASES.flags, &flags)?,
         None => flags,

@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_api::timeline::Question;
+use isopod_app_api::timeline::{Action, Question};
 use isopod_app_api::{
     App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList,
     VariableSummary, Verdict,
@@ -25,6 +25,9 @@ use isopod_docker_cli::session::Session;
 
 use super::console::{Console, warn};
 use super::{cluster, pushed};
+
+/// A server that hangs must not keep anybody out of a container.
+const NOTE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// One application of a site, which need not exist.
 pub(super) type Site<'a> = isopod_app_commands::Site<'a, Router<'a>>;
@@ -182,6 +185,37 @@ impl Route {
             Self::Cluster(found) => Some(found),
             Self::Server(_) | Self::Engine => None,
         }
+    }
+}
+
+/// Adds `compose exec` or `compose run` to an application's timeline, if it has one. The first operand is
+/// the service.
+pub(super) async fn note_action(
+    session: &Session,
+    flags: &Parsed,
+    command: &str,
+    name: &str,
+    place: Place,
+) {
+    let note = async {
+        let (has_timeline, namespace) = match place {
+            Place::Cluster { namespace } => {
+                (shares_view(session, flags) && has_records(session).await?, Some(namespace))
+            }
+            _ => (matches!(session.client.apps().find(name).await?, Lookup::Known(_)), None),
+        };
+        if has_timeline {
+            let command = format!("compose {command} {}", flags.operands[0]);
+            let action = Action { author: apps::author("").name, command, namespace };
+            Router::to_server(session, flags)?.server.note(name, &action).await?;
+        }
+        anyhow::Ok(())
+    };
+    match tokio::time::timeout(NOTE_TIMEOUT, note).await.unwrap_or_else(|late| Err(late.into())) {
+        Err(error) if !matches!(error.downcast_ref(), Some(isopod_app_client::Error::NoApi)) => {
+            warn(format!("this command is missing from the timeline: {error:#}"));
+        }
+        _ => {}
     }
 }
 

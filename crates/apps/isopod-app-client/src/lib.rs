@@ -162,6 +162,16 @@ impl<'a> Client<'a> {
         self.get(&path).await
     }
 
+    /// Adds a command to an application's timeline.
+    pub async fn note(
+        &self,
+        name: &str,
+        action: &isopod_app_api::timeline::Action,
+    ) -> Result<(), Error> {
+        let path = path(name, "/timeline", &Scope::default());
+        self.send(Method::POST, &path, serde_json::to_vec(action)?.into()).await.map(drop)
+    }
+
     /// Lists the trash.
     pub async fn trash(&self) -> Result<TrashList, Error> {
         self.get("/v1/trash").await

@@ -1,19 +1,59 @@
-//! Keeps stored variables out of a report on pods, which people paste into tickets.
+//! Keeps stored variables out of reports on pods, which people paste into tickets, and out of what nodes
+//! have stored.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
 use isopod_app::{Source, StoredVariables};
 use isopod_app_service::Secrets;
+use isopod_base::times::Timestamp;
 use isopod_diagnosis::Report;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::Secret;
+use isopod_log_archive::Mask;
 
 use crate::compose::history::SOURCE_TYPE;
-use crate::compose::{document, variables};
+use crate::compose::{History, document, variables};
 
+/// The proxy's words after the path of some requests.
+const FAILING_PATH: &str = " keeps failing";
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
+
+/// All values that an application's pods have had since a time. Nodes store logs and failed requests
+/// unmasked, so nothing earlier of theirs may be shown.
+pub struct PastValues {
+    all: Vec<StoredVariables>,
+    pub(crate) since: Timestamp,
+    /// Whether the application has a record. Without one, no earlier value is known.
+    pub(crate) has_record: bool,
+}
+
+impl PastValues {
+    /// Reads those of the application that a query selects.
+    pub(crate) async fn read(client: &Client, query: &Query) -> Result<Self> {
+        // The record comes last: it gets a release's values before that release's source is deleted.
+        let mut all = read(client, &query.namespace).await?;
+        let history = History::read(client, query).await?;
+        let History { application, retired, .. } = &history;
+        all.extend(retired.variables());
+
+        let has_record = !application.releases.is_empty();
+        let since_s = if has_record { retired.since_s } else { Timestamp::now().seconds() + 1 };
+        let since = Timestamp::from_nanos(i128::from(since_s) * 1_000_000_000);
+        Ok(Self { all, since, has_record })
+    }
+
+    /// Returns the mask for lines of logs.
+    #[must_use]
+    pub fn mask(&self) -> Mask {
+        Mask::new(self.all.iter().flatten())
+    }
+
+    pub(crate) fn path_mask(&self) -> Mask {
+        Mask::for_paths(self.all.iter().flatten())
+    }
+}
 
 /// Conceals the present values of the applications in a report's namespaces, and those of their kept
 /// releases. If they cannot be read, it withholds the logs.
@@ -22,12 +62,20 @@ pub async fn conceal(client: &Client, report: &mut Report) {
     namespaces.remove("");
 
     for namespace in namespaces {
-        let secrets = read(client, &namespace).await.map(Secrets::of);
+        let read = read(client, &namespace).await;
+        let secrets = read.map(|all| (Mask::for_paths(all.iter().flatten()), Secrets::of(all)));
         for problem in report.problems.iter_mut().filter(|it| it.namespace == namespace) {
-            let Ok(secrets) = &secrets else {
+            let has_path = problem.problem.contains(FAILING_PATH);
+            let Ok((paths, secrets)) = &secrets else {
+                if has_path {
+                    problem.problem = format!("{WITHHELD}{FAILING_PATH}");
+                }
                 problem.log = Vec::from_iter(problem.log.first().map(|_| WITHHELD.to_owned()));
                 continue;
             };
+            if has_path {
+                problem.problem = paths.conceal(&problem.problem);
+            }
             let lines = problem.evidence.iter_mut().chain(&mut problem.log);
             for text in [&mut problem.problem, &mut problem.advice].into_iter().chain(lines) {
                 *text = secrets.conceal(std::mem::take(text));

@@ -8,9 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_client::api::apps::{
-    Application, Outputs, Place, Source, StoredVariables, VariableUpdate, Variables,
-};
+use isopod_client::api::apps::{Application, Outputs, Place, Source, VariableUpdate, Variables};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -25,7 +23,7 @@ use crate::compose::{self, History, rollout, variables, warn};
 use crate::engine::Engine;
 use crate::lifecycle::view;
 use crate::server::{self, Connection, Policy};
-use crate::{Address, pods};
+use crate::{Address, PastValues, pods};
 
 /// An application on a cluster that has answered. It need not have any object there.
 pub struct Deployed {
@@ -212,9 +210,9 @@ impl Deployed {
         release::output::read(&self.connection.client, &self.name, &self.query).await
     }
 
-    /// Returns the variables that its logs may hold: its namespace's, with those of kept releases.
-    pub async fn released_variables(&self) -> Result<Vec<StoredVariables>> {
-        crate::conceal::read(&self.connection.client, &self.query.namespace).await
+    /// Returns the values that its nodes may have stored.
+    pub async fn past_values(&self) -> Result<PastValues> {
+        PastValues::read(&self.connection.client, &self.query).await
     }
 
     /// Returns the stored variables, with their values.

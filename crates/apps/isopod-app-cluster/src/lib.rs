@@ -54,7 +54,7 @@ pub use compose::timeline;
 pub use compose::trash;
 pub use compose::upkeep::run_upkeep;
 pub use compose::{Builder, Built, UpRequest, deploy, names_project};
-pub use conceal::conceal;
+pub use conceal::{PastValues, conceal};
 pub use deployed::{Deployed, Reach, Survey};
 pub use exec::Exec;
 pub use firewall::BlockedIngress;

@@ -20,10 +20,10 @@ use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_operations::simulate::SIMULATED;
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::{Selection, header};
+use isopod_log_archive::{Line, Selection, header};
 
-use super::Deployed;
 use super::compose::warn;
+use super::{Deployed, PastValues};
 
 /// The longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
@@ -121,9 +121,10 @@ pub async fn print(deployed: &Deployed, request: &LogRequest<'_>) -> Result<()> 
 
 /// Returns the lines of a project's present and removed pods as text for [`isopod_log_archive::parse`],
 /// and a sentence for each node that did not answer. The nodes apply the period and the `regex`. The text
-/// names the `services` as the project does.
+/// names the `services` as the project does, and still needs the mask of `values`.
 pub async fn read(
     deployed: &Deployed,
+    values: &PastValues,
     services: &BTreeSet<String>,
     [since, until]: [Option<Timestamp>; 2],
     regex: Option<&str>,
@@ -133,6 +134,7 @@ pub async fn read(
         ("untilTime", &until.map(Timestamp::rfc3339_nanos).unwrap_or_default()),
         ("regex", regex.unwrap_or_default()),
         ("present", "true"),
+        ("storedSinceTime", &values.since.rfc3339()),
     ]);
     let (stored, gaps) = read_stored(deployed, &parameters).await?;
 
@@ -193,7 +195,14 @@ pub(crate) async fn ask_node(client: &Client, node: &str, route: &str) -> Result
 
 /// Prints the lines that have left the pods' own logs, which their nodes keep.
 async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
-    let period = query(&[("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default())]);
+    let values = deployed.past_values().await?;
+    if !values.has_record {
+        warn("the logs of removed pods are withheld: no record has the values to mask in them");
+    }
+    let period = query(&[
+        ("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default()),
+        ("storedSinceTime", &values.since.rfc3339()),
+    ]);
     let (stored, gaps) = read_stored(deployed, &period).await?;
     gaps.into_iter().for_each(warn);
 
@@ -208,7 +217,9 @@ async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Rang
 
     let width = lines.iter().map(|line| line.container.len()).max();
     let width = width.filter(|_| request.has_prefix);
+    let mask = values.mask();
     for line in lines {
+        let line = Line { text: &mask.apply(line.text), ..line };
         stdout().write_all(&line.render(width, request.options.timestamps))?;
     }
     Ok(())

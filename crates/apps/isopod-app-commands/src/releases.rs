@@ -7,7 +7,7 @@ use isopod_app::{Commit, Origin, Outcome, Release};
 use isopod_app_api::App;
 use isopod_base::times::Timestamp;
 use isopod_command::output::{ago, ellipsis, print_json, stdout, wants_json};
-use isopod_command::{Flag, Operands, text, typed};
+use isopod_command::{Flag, Operands, Parsed, text, typed};
 
 use crate::console::print_table;
 use crate::flags::{CLUSTER_WITH_SHORT_FORMS, PROJECT_WITH_SHORT_FORMS};
@@ -24,19 +24,29 @@ static FLAGS: &[Flag] = &[
 /// `compose releases`
 pub const RELEASES: Description = Description {
     names: &["compose releases", "releases"],
-    usage: "[OPTIONS] [DIR|GIT-URL]",
+    usage: "[OPTIONS] [APP|DIR|GIT-URL]",
     summary: "List the releases of a project",
     details: "The newest comes first, and a star marks the one that runs. `rollback RELEASE` \
               returns to one that is kept.",
     examples: &[
         ("releases", "List the releases of the project in the current directory"),
         ("releases --log 7", "Print what release 7 has printed"),
-        ("releases --host ssh://me@server -p shop -o json", "Print a server's history as JSON"),
+        ("releases --host ssh://me@server shop -o json", "Print a server's history as JSON"),
     ],
     flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtLeast(0),
     ..Description::DEFAULT
 };
+
+/// Returns the application that the operand names, unless it or a flag names a project's files.
+#[must_use]
+pub fn named_application(flags: &Parsed) -> Option<&str> {
+    let [name] = &flags.operands[..] else { return None };
+    let has_project =
+        ["project-name", "project-directory", "file"].iter().any(|it| flags.given(it));
+    let is_name = name != "-" && isopod_compose::normalize_name(name) == *name;
+    (is_name && !has_project && !std::path::Path::new(name).is_dir()).then_some(name.as_str())
+}
 
 /// Runs `releases` for an application that the site has.
 pub async fn list<'a>(site: &Site<'_, impl Backend>, app: &'a App) -> Result<i32> {

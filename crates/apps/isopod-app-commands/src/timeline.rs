@@ -32,16 +32,16 @@ static FLAGS: &[Flag] = &[
 /// `timeline`
 pub const TIMELINE: Description = Description {
     names: &["timeline"],
-    usage: "[OPTIONS]",
+    usage: "[OPTIONS] [APP]",
     summary: "Show an application's requests, resources and events of the last 30 days",
     details: "The first table adds up all domains and services. JSON has each of them apart. \
               `explain --at TIME` looks for the cause of a bad period.",
     examples: &[
-        ("timeline --host ssh://me@server -p shop", "See what happened last night"),
+        ("timeline --host ssh://me@server shop", "See what happened last night"),
         ("timeline --since 03:00 --until 03:30", "Look at each minute"),
     ],
     flags: &[FLAGS, OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
-    operands: Operands::None,
+    operands: Operands::AtMost(1),
     ..Description::DEFAULT
 };
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app::Application;
+use isopod_app::{Application, StoredVariables};
 use isopod_app_api::timeline::{
     Comparison, ComparisonQuery, LogLine, LogLines, LogQuery, NewLine, Timeline, TimelineEventKind,
     TimelineQuery,
@@ -199,6 +199,9 @@ impl<'a> Past<'a> {
             let unstored = collector.unstored(name);
             let mut excerpt = store.excerpt(name, range)?;
             excerpt.unite(&unstored);
+            // A value may have been stored after its request failed.
+            let values = self.values_on_engine().await?;
+            excerpt.conceal(&Mask::for_paths(values.iter().flatten()), i64::MIN);
 
             let mut timeline = excerpt.timeline(range);
             if let Err(error) = refreshed {
@@ -225,30 +228,35 @@ impl<'a> Past<'a> {
     ) -> Result<Logs<'_>> {
         let (record, name) = (&self.record, &self.record.name);
         if let Some(found) = &self.on_cluster {
-            let variables = found.deployed.variables().await?;
-            let released = found.deployed.released_variables().await?;
-            let mask = Mask::new(variables.own.iter().chain(released.iter().flatten()));
+            let values = found.deployed.past_values().await?;
+            let mask = values.mask();
             let services = services_of(record);
             let regex = pattern.and_then(|pattern| pattern.for_unmasked_lines(&mask));
             let regex = regex.as_deref();
             let (text, gaps) =
-                isopod_app_cluster::read_logs(&found.deployed, &services, period, regex).await?;
+                isopod_app_cluster::read_logs(&found.deployed, &values, &services, period, regex)
+                    .await?;
             return Ok(Logs { record, lines: Lines::Text(text), mask, gaps });
         }
 
         let stored = self.engine.apps().store_logs(name).await;
         let gap = stored.err().map(|error| format!("the latest lines are missing: {error}"));
 
-        // A value that was replaced may still be in use, and old lines have it.
-        let present = self.engine.apps().effective_variables(name).await?;
-        let directories = Directories { data_root: self.data_root, run_directory: ".".as_ref() };
-        let released = isopod_release::read_released_variables(directories, name)?;
         Ok(Logs {
             record,
             lines: Lines::Archive(Archive::on_engine(self.data_root, name)),
-            mask: Mask::new(present.iter().chain(released.iter().flatten())),
+            mask: Mask::new(self.values_on_engine().await?.iter().flatten()),
             gaps: gap.into_iter().collect(),
         })
+    }
+
+    /// Returns the present variables and those of the kept releases, since a replaced value may be in use.
+    async fn values_on_engine(&self) -> Result<Vec<StoredVariables>> {
+        let name = &self.record.name;
+        let directories = Directories { data_root: self.data_root, run_directory: ".".as_ref() };
+        let mut all = vec![self.engine.apps().effective_variables(name).await?];
+        all.extend(isopod_release::read_released_variables(directories, name)?);
+        Ok(all)
     }
 }
 

@@ -59,6 +59,12 @@ pub struct OnCluster {
     pub is_moving: bool,
 }
 
+/// Returns the namespace of an application, if a scope chooses the cluster.
+pub(crate) fn named_namespace(scope: &Scope, name: &str) -> Option<String> {
+    let default = || isopod_app_cluster::timeline::default_namespace(name);
+    (scope.cluster == Some(true)).then(|| scope.namespace.clone().unwrap_or_else(default))
+}
+
 impl<'a> Search<'a> {
     /// Returns the search of a server.
     pub(crate) fn of(machine: &Machine, engine: &'a Client, scope: &'a Scope) -> Result<Self> {

@@ -47,7 +47,7 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(images::list_images, images::import_images))
         .routes(routes!(images::export_image))
-        .routes(routes!(past::timeline))
+        .routes(routes!(past::timeline, past::note))
         .routes(routes!(past::logs))
         .routes(routes!(past::comparison))
         .routes(routes!(uploads::missing))

@@ -18,6 +18,7 @@ use isopod_app::{Author, Message, OPERATIONS_DIRECTORY, Place};
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_app_api::{Change, Code, EventKind, Occasion, Problem, Request, Verdict};
 use isopod_app_cluster::console::{self, Channel, Console};
+use isopod_app_cluster::timeline;
 use isopod_app_service::Requester;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
@@ -27,7 +28,6 @@ use isopod_compose::jobs::Run;
 use isopod_compose_executor::Reporter;
 use isopod_daemon::log;
 use isopod_release::{Audience, Directories};
-use isopod_timeline::Store;
 use tracing::Instrument;
 
 use self::capture::Capture;
@@ -274,7 +274,14 @@ impl Worker {
             operation: Some(self.stored.id.clone()),
             ..TimelineEvent::default()
         };
-        if let Err(error) = Store::of(&machine.data_root).note(application, event) {
+        let namespace = match &verdict.place {
+            Some(Place::Cluster { namespace }) => Some(namespace.clone()),
+            Some(_) => None,
+            None => crate::place::named_namespace(&request.scope, application),
+        };
+        if let Err(error) =
+            timeline::note(&machine.data_root, application, namespace.as_deref(), event)
+        {
             tracing::warn!(%error, "cannot add the command to the timeline");
         }
     }

@@ -40,9 +40,9 @@ pub use output::{Outputs, Transcript};
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};
 pub use pull_request::{PullRequest, inherits_from};
 pub use record::{
-    Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, NamedFiles,
-    Origin, Outcome, Place, RECORD_FILE, Release, ReleaseBackup, Reverted, ServiceSummary,
-    TRASH_DIRECTORY, VERSION, Volume,
+    Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, FirstRequest, Inventory,
+    MOVE_FILE, NamedFiles, Origin, Outcome, Place, RECORD_FILE, Release, ReleaseBackup, Reverted,
+    ServiceSummary, TRASH_DIRECTORY, VERSION, Volume,
 };
 pub use source::{DataPaths, Source};
 pub use stamp::BuildStamp;

@@ -204,6 +204,21 @@ pub struct Release {
     /// The fault that it has shown soon after it was found good, in one line.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub late_failure: String,
+    /// The request that made it, once a later one has changed nothing. `request_id` and `commit` are
+    /// then the later one's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first: Option<FirstRequest>,
+}
+
+/// The request that made a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct FirstRequest {
+    /// Its ID.
+    pub id: String,
+    /// Its commit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
 }
 
 /// A commit of the project's repository.

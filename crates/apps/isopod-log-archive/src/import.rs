@@ -50,14 +50,15 @@ impl Archive {
 
 impl Import {
     /// Stores a part. `complete` may change each block's origin, and gets the time of its first line.
-    /// `mask` is for a node's lines, which were stored without one.
+    /// `mask` is for a node's lines, which were stored without one. It has the values from its time on, so
+    /// earlier blocks are left out.
     ///
     /// # Errors
     /// Fails if it is no part, or the disk is full.
     pub fn add(
         &mut self,
         part: &[u8],
-        mask: Option<&Mask>,
+        mask: Option<(&Mask, Timestamp)>,
         complete: impl Fn(&mut Source, Timestamp),
     ) -> io::Result<()> {
         let part = part
@@ -65,12 +66,13 @@ impl Import {
             .ok_or_else(|| io::Error::other("another version of isopod has sent them"))?;
         let (day, bytes) = part.split_first_chunk().ok_or(io::ErrorKind::UnexpectedEof)?;
         for mut block in frames::decode(bytes).filter_map(Stored::decode) {
-            if self.known.insert(identity(&block.head)) {
-                let began = Timestamp::from_nanos(block.head.earliest_ns.into());
+            let began = Timestamp::from_nanos(block.head.earliest_ns.into());
+            let can_be_masked = mask.is_none_or(|(_, since)| began >= since);
+            if can_be_masked && self.known.insert(identity(&block.head)) {
                 complete(&mut block.head.source, began);
                 let service = &block.head.source.service;
                 let payload = match mask {
-                    Some(mask) => block.encode_masked(mask)?,
+                    Some((mask, _)) => block.encode_masked(mask)?,
                     None => block.encode()?,
                 };
                 self.archive.append_payload(service, &payload, i64::from_le_bytes(*day))?;

@@ -32,6 +32,30 @@ impl Mask {
         Self(values)
     }
 
+    /// Returns the mask for the paths of requests. A path may have only a part of a value: of a URL, or
+    /// of a key with slashes, whose other segments the proxy has replaced by `*`.
+    pub fn for_paths<'a>(variables: impl IntoIterator<Item = (&'a String, &'a Variable)>) -> Self {
+        let with_segments = |(name, variable): (&'a String, &Variable)| {
+            let path = match variable.value.split_once("://") {
+                Some(("http" | "https", rest)) => rest.split_once('/').map_or("", |(_, path)| path),
+                // The name of a database or a directory is often a page's too.
+                None if !variable.value.starts_with('/') => &variable.value,
+                _ => "",
+            };
+            let segments = path.split(['?', '#']).next().unwrap_or_default().replace('/', "\n");
+            let parts = Variable { value: segments, is_password: false, ..variable.clone() };
+            [(name, variable.clone()), (name, parts)]
+        };
+        let all = Vec::from_iter(variables.into_iter().flat_map(with_segments));
+        Self::new(all.iter().map(|(name, variable)| (*name, variable)))
+    }
+
+    /// Masks a text.
+    #[must_use]
+    pub fn conceal(&self, text: &str) -> String {
+        String::from_utf8_lossy(&self.apply(text.as_bytes())).into_owned()
+    }
+
     /// Reports whether masking can give a text these bytes, in either case of ASCII letters.
     pub(crate) fn may_produce(&self, literal: &[u8]) -> bool {
         let literal = String::from_utf8_lossy(literal).to_ascii_lowercase();

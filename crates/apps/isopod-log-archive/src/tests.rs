@@ -235,18 +235,37 @@ fn a_node_sends_each_line_that_matches_once_it_is_masked() {
 #[test]
 fn an_import_masks_a_nodes_lines_and_refuses_other_text() {
     let [node, engine] = [Fixture::new(), Fixture::new()];
-    node.store("web", 0, "with s3cr3t");
-    node.store("web", 1, "without");
+    node.store("web", 0, "with a namesake's secret");
+    node.store("web", 1, "with s3cr3t");
+    node.store("web", 2, "without");
 
     let mask = mask_of("KEY", "s3cr3t");
     let mut import = engine.archive.clone().import().unwrap();
     for part in node.archive.export(0).unwrap() {
-        import.add(&part.unwrap(), Some(&mask), |_, _| {}).unwrap();
+        import.add(&part.unwrap(), Some((&mask, at(DAY_S))), |_, _| {}).unwrap();
     }
     assert_eq!(engine.find(None), ["with <stored KEY>", "without"]);
 
     let of_earlier_node = node.archive.read(&Query::default()).unwrap();
     assert!(import.add(&of_earlier_node, None, |_, _| {}).is_err());
+}
+
+#[test]
+fn a_path_shows_no_part_of_a_stored_value() {
+    for (value, path, expected) in [
+        ("open-sesame", "/hook/open-sesame", "/hook/<stored KEY>"),
+        (
+            "https://shop.test/hook/open-sesame?a=b",
+            "shop.test/hook/open-sesame",
+            "shop.test/hook/<stored KEY>",
+        ),
+        ("kQwErTy/a1b2c3d4e5", "/hook/kQwErTy/*", "/hook/<stored KEY>/*"),
+        ("postgres://db/orders", "/orders", "/orders"),
+        ("/srv/uploads", "/uploads", "/uploads"),
+    ] {
+        let variable = isopod_app::Variable { value: value.into(), ..Default::default() };
+        assert_eq!(Mask::for_paths([(&"KEY".to_owned(), &variable)]).conceal(path), expected);
+    }
 }
 
 #[test]

@@ -11,8 +11,6 @@ use crate::containers::Evidence;
 use crate::parts::TIMEOUT;
 use crate::status::{Depth, Fault, Report, State, count};
 
-pub(crate) const CONTAINERS: &str = "/containers/json?all=1";
-
 pub(crate) async fn reports(flags: &Parsed, depth: Depth) -> Vec<Report> {
     examine(flags, depth).await.unwrap_or_else(|error| {
         vec![Report::new("engine", State::Unknown, isopod_base::chain(error.as_ref()).to_string())]
@@ -42,7 +40,7 @@ async fn examine(flags: &Parsed, depth: Depth) -> Result<Vec<Report>> {
         return Ok(vec![engine(client, &info, Vec::new()), swarm]);
     }
 
-    let all = in_time(async { Ok(client.get(CONTAINERS).await?) }).await?;
+    let all = in_time(async { Ok(isopod_engine_diagnosis::list_all(client).await?) }).await?;
     let mut evidence = Evidence::gather(client, all).await;
     evidence.failed_backup = crate::outlook::failed_backup(client, &info);
     let engine = engine(client, &info, evidence.proxy_faults().collect());

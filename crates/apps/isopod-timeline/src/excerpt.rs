@@ -5,6 +5,7 @@ use std::io;
 
 use isopod_app::Application;
 use isopod_app_api::timeline::Timeline;
+use isopod_log_archive::Mask;
 use isopod_log_archive::frames::{self, put_field, take_field};
 
 use crate::sample::{DAY_BYTES_MAX, Entry, Section};
@@ -91,6 +92,22 @@ impl Excerpt {
             for ((minute, service), usage) in minutes {
                 let second = minute * MINUTE_S + MINUTE_S / 2;
                 Sample::Usage(service, usage).encode(second.cast_unsigned(), entries);
+            }
+        }
+    }
+
+    /// Masks the paths of failed requests. The mask has the values from `since_s` on, so earlier failed
+    /// requests are dropped.
+    pub fn conceal(&mut self, mask: &Mask, since_s: i64) {
+        for (day, entries) in &mut self.0 {
+            let stored = std::mem::take(entries);
+            for entry in Entry::all_in(&stored) {
+                match entry.failures() {
+                    Some(_) if day * DAY_S + entry.second < since_s => {}
+                    Some((text, count)) => Sample::Failures(&mask.conceal(text), count)
+                        .encode(entry.second.cast_unsigned(), entries),
+                    None => entries.extend_from_slice(entry.bytes),
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range as Span;
 
-use isopod_app::{Application, Origin, Outcome, Release};
+use isopod_app::{Application, Commit, Origin, Outcome, Release};
 use isopod_app_api::timeline::{Timeline, TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
 
@@ -33,9 +33,17 @@ pub fn add_releases(timeline: &mut Timeline, application: &Application) {
     let end_s = last_s + timeline.step_s;
     let running = release_at(application, start_s);
 
-    let is_release = |id: &String| application.releases.iter().any(|it| it.request_id == *id);
-    timeline.events.retain(|event| !event.operation.as_ref().is_some_and(is_release));
     for release in &application.releases {
+        let (first_id, first_commit) = first_request(release);
+        timeline.events.retain(|event| event.operation.as_deref() != Some(first_id));
+        if let Some(commit) = release.commit.as_ref().filter(|it| Some(*it) != first_commit) {
+            let is_last =
+                |it: &&mut TimelineEvent| it.operation.as_ref() == Some(&release.request_id);
+            for event in timeline.events.iter_mut().filter(is_last) {
+                event.text += &format!(": {}, still release {}", title(commit), release.number);
+            }
+        }
+
         if let Some(time_s) = time_of(release)
             && ((start_s..end_s).contains(&time_s) || running == Some(release.number))
         {
@@ -161,8 +169,20 @@ pub(crate) fn time_of(release: &Release) -> Option<i64> {
     Timestamp::parse(&release.author.time).ok().map(Timestamp::seconds)
 }
 
+/// Returns the ID and the commit of the request at a release's time.
+fn first_request(release: &Release) -> (&str, Option<&Commit>) {
+    match &release.first {
+        Some(first) => (&first.id, first.commit.as_ref()),
+        None => (&release.request_id, release.commit.as_ref()),
+    }
+}
+
+fn title(commit: &Commit) -> String {
+    format!("{:.7} {}", commit.id, commit.subject)
+}
+
 fn describe(application: &Application, release: &Release, time_s: i64) -> TimelineEvent {
-    let Release { number, author, origin, outcome, cause, commit, late_failure, .. } = release;
+    let Release { number, author, origin, outcome, cause, late_failure, .. } = release;
     let mut text = format!("release {number}");
     if !author.name.is_empty() {
         text += &format!(" by {} ({})", author.name, author.command);
@@ -172,7 +192,7 @@ fn describe(application: &Application, release: &Release, time_s: i64) -> Timeli
     if let Origin::Rollback(target) = origin {
         details.push(format!("back to release {target}"));
     }
-    details.extend(commit.iter().map(|commit| format!("{:.7} {}", commit.id, commit.subject)));
+    details.extend(first_request(release).1.map(title));
     details.extend(differences(application, release));
     if !details.is_empty() {
         text += &format!(": {}", details.join(", "));

@@ -235,4 +235,12 @@ impl<'a> Entry<'a> {
     pub(crate) fn sample(&self) -> Option<Sample<'a>> {
         Sample::decode(self.kind, self.text, self.numbers)
     }
+
+    /// Returns the content of a [`Sample::Failures`], and spares all other kinds their decoding.
+    pub(crate) fn failures(&self) -> Option<(&'a str, u64)> {
+        match (self.kind == FAILURES).then(|| self.sample())? {
+            Some(Sample::Failures(text, count)) => Some((text, count)),
+            _ => None,
+        }
+    }
 }

@@ -415,17 +415,72 @@ fn the_shares_of_nodes_add_up_and_a_copy_of_them_does_not() {
 fn a_clusters_application_gets_nothing_from_the_engines_namesake() {
     let fixture = Fixture::new();
     fixture.store.append(&mut batch(0, 1)).unwrap();
-    let has_requests = || {
-        let noted = transfer::read_noted(fixture.root.path(), "a", "shop", Range::ALL).unwrap();
-        !noted.timeline(Range::by_minute(0, 0)).domains.is_empty()
+    let has_requests = |namespace| {
+        let noted = transfer::read_noted(fixture.root.path(), namespace, "shop", Range::ALL);
+        !noted.unwrap().timeline(Range::by_minute(0, 0)).domains.is_empty()
     };
-    assert!(has_requests());
+    assert!(has_requests("shop") && !has_requests("staging"));
 
     let directory = fixture.root.path().join(isopod_app::DIRECTORY).join("shop");
     std::fs::create_dir_all(&directory).unwrap();
     let record = serde_json::to_vec(&Application::new("shop")).unwrap();
     std::fs::write(directory.join(isopod_app::RECORD_FILE), record).unwrap();
-    assert!(!has_requests());
+    assert!(!has_requests("shop"));
+}
+
+#[test]
+fn each_namespace_has_its_own_commands() {
+    let fixture = Fixture::new();
+    for namespace in ["shop", "staging"] {
+        let event = TimelineEvent { text: namespace.into(), ..TimelineEvent::default() };
+        fixture.store.note(&transfer::name_of_notes(namespace, "shop"), event).unwrap();
+    }
+    for namespace in ["shop", "staging"] {
+        let noted = transfer::read_noted(fixture.root.path(), namespace, "shop", Range::ALL);
+        let events = noted.unwrap().timeline(Range::by_minute(0, 0)).events;
+        assert_eq!(Vec::from_iter(events.iter().map(|it| &it.text)), [namespace]);
+    }
+}
+
+#[test]
+fn a_failed_request_is_masked_or_else_dropped() {
+    let mut batch = batch(0, 7);
+    batch.push_failures([("shop", 10, "500 GET /forgotten"), ("shop", 70, "500 GET /open-sesame")]);
+    let variable = isopod_app::Variable { value: "open-sesame".into(), ..Default::default() };
+    let mut excerpt = Excerpt::of_batch(&batch, "shop");
+    excerpt.conceal(&Mask::for_paths([(&"KEY".to_owned(), &variable)]), 60);
+
+    let Timeline { domains, failed_requests, .. } = excerpt.timeline(Range::by_minute(0, 70));
+    assert_eq!(domains[0].requests[0], Some(7));
+    assert_eq!(
+        Vec::from_iter(failed_requests.iter().map(|it| &it.text)),
+        ["500 GET /<stored KEY>"]
+    );
+}
+
+#[test]
+fn a_commit_that_changed_nothing_appears_at_its_own_time() {
+    let commit = |id: &str| {
+        Some(isopod_app::Commit { id: id.into(), subject: "fix".into(), ..Default::default() })
+    };
+    let up = |time_s, id: &str| TimelineEvent {
+        time_s,
+        text: "ann ran up".into(),
+        operation: Some(id.into()),
+        ..TimelineEvent::default()
+    };
+    let mut application = shop(&[0]);
+    let release = &mut application.releases[0];
+    release.first = Some(isopod_app::FirstRequest { id: "first".into(), commit: commit("aaa") });
+    release.request_id = "second".into();
+    release.commit = commit("bbb");
+
+    let mut timeline = minutes(&[(9, 1, 0, 10)], &[up(0, "first"), up(300, "second")]);
+    add_releases(&mut timeline, &application);
+    assert_eq!(
+        Vec::from_iter(timeline.events.iter().map(|it| (it.time_s, &*it.text))),
+        [(0, "release 1: aaa fix"), (300, "ann ran up: bbb fix, still release 1")]
+    );
 }
 
 #[test]

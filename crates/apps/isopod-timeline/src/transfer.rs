@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use isopod_log_archive::Archive;
 use isopod_log_archive::frames::{put_field, take_field};
+use isopod_log_archive::{Archive, Mask};
 
-use crate::{Excerpt, Range, SITE, Store, name_on_cluster};
+use crate::{Excerpt, Range, Store, name_on_cluster};
 
 /// The first byte of a node's answer, and of the first part of a move's stream.
 const VERSION: u8 = 1;
@@ -82,8 +82,14 @@ pub fn share(data_root: &Path, namespace: &str, name: &str, range: Range) -> io:
     Ok(bytes)
 }
 
-/// Returns a machine's entries about a cluster's application, apart from its node's samples. If the engine
-/// has its own application of that name, they are only the events of the whole server.
+/// Returns the name under which a server stores the commands and alerts of a cluster's application.
+#[must_use]
+pub fn name_of_notes(namespace: &str, project: &str) -> String {
+    name_on_cluster(namespace, project) + "/notes"
+}
+
+/// Returns a machine's entries about a cluster's application, apart from its node's samples: the events
+/// of the whole server, the application's commands and alerts, and its time on this machine's engine.
 ///
 /// # Errors
 /// Fails if a file cannot be read.
@@ -93,8 +99,12 @@ pub fn read_noted(
     name: &str,
     range: Range,
 ) -> io::Result<Excerpt> {
-    let name = if is_on_cluster(data_root, namespace, name)? { name } else { SITE };
-    Store::of(data_root).excerpt(name, range)
+    let store = Store::of(data_root);
+    let mut noted = store.excerpt(&name_of_notes(namespace, name), range)?;
+    if is_on_cluster(data_root, namespace, name)? {
+        noted.unite(&store.excerpt(name, range)?);
+    }
+    Ok(noted)
 }
 
 /// Reports whether what an engine keeps under a name belongs to the cluster's application, and not to
@@ -108,7 +118,8 @@ pub fn is_on_cluster(data_root: &Path, namespace: &str, name: &str) -> io::Resul
         return Ok(false);
     }
     let path = data_root.join(isopod_app::DIRECTORY).join(name).join(isopod_app::RECORD_FILE);
-    let Some(json) = isopod_base::files::read(&path)? else { return Ok(true) };
+    // Without a record, a command that names no namespace means the one of the application's name.
+    let Some(json) = isopod_base::files::read(&path)? else { return Ok(namespace == name) };
     let record: isopod_app::Application = serde_json::from_slice(&json)?;
     Ok(record.place == isopod_app::Place::Cluster { namespace: namespace.to_owned() })
 }
@@ -128,6 +139,11 @@ impl Shares {
         self.measured.add(measured);
         self.noted.unite(&noted);
         Ok(())
+    }
+
+    /// Masks the paths that the nodes have stored, as [`Excerpt::conceal`] does.
+    pub fn conceal(&mut self, mask: &Mask, since_s: i64) {
+        self.measured.conceal(mask, since_s);
     }
 
     /// Returns all entries, each once. Nodes know a service by the name of its objects, and `services`

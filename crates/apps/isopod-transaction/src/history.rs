@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::{Application, Origin, Outcome, Release, ServiceKind};
+use isopod_app::{Application, FirstRequest, Origin, Outcome, Release, ServiceKind};
 
 use isopod_app::verdict::Health;
 
@@ -34,7 +34,7 @@ pub enum RollbackError {
 /// Appends a release under the next number.
 pub fn push(application: &mut Application, release: Release) -> u64 {
     let number = next_number(application);
-    application.releases.push(Release { number, is_kept: true, ..release });
+    application.releases.push(Release { number, is_kept: true, first: None, ..release });
     number
 }
 
@@ -56,7 +56,8 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
         && last.data_from.is_none()
         && content(before, &[]) == content(last, &[])
     {
-        before.request_id = std::mem::take(&mut last.request_id);
+        let id = std::mem::replace(&mut before.request_id, std::mem::take(&mut last.request_id));
+        before.first.get_or_insert(FirstRequest { id, commit: before.commit.clone() });
         before.deployment_id = std::mem::take(&mut last.deployment_id);
         before.commit = last.commit.take().or(before.commit.take());
         // The earlier checkpoint is the one from before these definitions met the data.
@@ -304,6 +305,24 @@ mod tests {
 
     fn survey(health: Health) -> Healths {
         [("web".to_owned(), health)].into()
+    }
+
+    #[test]
+    fn a_repeated_release_remembers_its_first_request() {
+        let commit_of = |id: &str| Some(isopod_app::Commit { id: id.into(), ..Default::default() });
+        let mut application = Application::new("shop");
+        for id in ["1", "2", "3"] {
+            let same = release("a", Outcome::Good);
+            push(
+                &mut application,
+                Release { request_id: id.into(), commit: commit_of(id), ..same },
+            );
+            commit(&mut application);
+        }
+
+        let [only] = &application.releases[..] else { panic!("{application:?}") };
+        assert_eq!((&*only.request_id, &only.commit), ("3", &commit_of("3")));
+        assert_eq!(only.first, Some(FirstRequest { id: "1".into(), commit: commit_of("1") }));
     }
 
     #[test]

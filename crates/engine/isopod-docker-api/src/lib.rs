@@ -39,6 +39,7 @@ mod hijack;
 mod jobs;
 mod listen;
 mod log_archive;
+mod masks;
 mod proxy;
 mod query;
 mod router;

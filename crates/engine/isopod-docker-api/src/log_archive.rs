@@ -1,29 +1,25 @@
 //! `/isopod/logs`: copies the logs of applications' containers to their archives, and reads those.
 
 use std::collections::{BTreeSet, HashMap};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use http::StatusCode;
-use isopod_app::{
-    Application, DIRECTORY, Outcome, PENDING_FILE, PendingVariables, RECORD_FILE, Release,
-    VARIABLES_FILE, is_fork, parent_of,
-};
+use isopod_app::{Application, DIRECTORY, Outcome, RECORD_FILE, Release};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_engine::{ContainerDetails, Engine, ListContainers, ReadLogs, StreamKind};
 use isopod_log_archive::{
     Archive, Backlog, Block, ENGINE_DIRECTORY, GAP_NOTICE, Mask, Query, Source,
 };
-use serde::Deserialize;
 
 use crate::api::Api;
 use crate::apps::{application_directory, internal, record};
 use crate::body::Body;
 use crate::call::{Call, Reply};
 use crate::error::ApiResult;
-use crate::variables;
+use crate::masks::stored_values;
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -42,12 +38,6 @@ const SETTLING_NS: i128 = 100_000_000;
 /// The time of each container's last stored line, once it was looked up. Its lock allows one copy at a time.
 #[derive(Debug, Default)]
 pub(crate) struct Cursors(Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Timestamp>>>>>);
-
-/// The file of the [`PendingVariables`].
-#[derive(Deserialize)]
-struct PendingFile {
-    content: PendingVariables,
-}
 
 /// The state of one copy of a container's new lines.
 struct Copier<'a> {
@@ -279,8 +269,9 @@ impl Copier<'_> {
             return Ok(Arc::clone(context));
         }
         let (data_root, name) = (self.engine.config().data_root.clone(), self.name.to_owned());
-        let read = move || Ok((record(&data_root, &name)?, mask(&data_root, &name)?));
-        let (application, mask) = blocking(read).await?;
+        let read = move || Ok((record(&data_root, &name)?, stored_values(&data_root, &name)?));
+        let (application, values) = blocking(read).await?;
+        let mask = Mask::new(values.iter().flatten());
 
         let Application { releases, .. } = application.unwrap_or_default();
         let has_container = |release: &&Release| {
@@ -306,28 +297,6 @@ impl Context {
         // The record adopts the containers of `compose up` after their start.
         last.or(self.releases.first()).map(|(number, ..)| *number)
     }
-}
-
-/// Returns the mask of all values that an application's containers may have got from the server.
-fn mask(data_root: &Path, name: &str) -> io::Result<Mask> {
-    let file = |name: &str, file: &str| data_root.join(DIRECTORY).join(name).join(file);
-    let own = variables::read(&file(name, VARIABLES_FILE))?.own;
-    let parent = parent_of(name).map(|parent| variables::read(&file(parent, VARIABLES_FILE)));
-    let parent = parent.transpose()?.unwrap_or_default();
-    // A fork runs with production's values.
-    let inherited = if is_fork(name) { parent.own } else { parent.previews };
-
-    let pending = match std::fs::read(file(name, PENDING_FILE)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        // The parser's error may quote a secret value.
-        bytes => Some(
-            serde_json::from_slice::<PendingFile>(&bytes?)
-                .map_err(|_| io::Error::other(format!("{PENDING_FILE} of {name} is damaged")))?,
-        ),
-    };
-    let pending = pending.iter().flat_map(|file| &file.content.changes.values);
-    let pending = pending.filter_map(|(name, variable)| Some((name, variable.as_ref()?)));
-    Ok(Mask::new(own.iter().chain(&inherited).chain(pending)))
 }
 
 /// Deletes the logs of applications that were deleted, and those beyond the limits.

@@ -165,7 +165,14 @@ async fn relay(api: &Arc<Api>, request: &[u8]) -> ApiResult<Reply> {
     api.proxy.demand.notify_one();
 
     match answer {
-        Ok(Answer::Status(status)) => Reply::ok(&status),
+        Ok(Answer::Status(mut status)) => {
+            let data_root = api.engine.config().data_root.clone();
+            let conceal = move || {
+                crate::masks::conceal_paths(&data_root, &mut status);
+                status
+            };
+            Reply::ok(&tokio::task::spawn_blocking(conceal).await.expect("masking does not panic"))
+        }
         Ok(Answer::Invalid(message)) => Err(ApiError::bad_request(message)),
         Ok(Answer::Conflict(message)) => Err(ApiError::conflict(message)),
         Err(error) => {

@@ -34,6 +34,8 @@ pub(crate) struct Container {
     pub(crate) site_log: SiteLog,
     /// The path and the first line of its command, if the kernel did not find a program for it.
     pub(crate) script: Option<(String, String)>,
+    /// The project in its labels, also if it was run by hand and so is no part of that.
+    pub(crate) labeled_project: Option<String>,
     /// The values that a report on it must not show.
     pub(crate) secrets: Secrets,
 }

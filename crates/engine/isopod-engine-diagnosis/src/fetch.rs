@@ -253,11 +253,16 @@ pub(crate) async fn inspect_all(
 ) -> Result<Vec<Container>, ClientError> {
     let mut all = Vec::new();
     for entry in listed {
-        let inspect = match client.containers().inspect(text(&entry["Id"])).await {
+        let mut inspect = match client.containers().inspect(text(&entry["Id"])).await {
             Err(error) if error.is_not_found() => continue,
             other => other?,
         };
-        all.push(Container { inspect, ..Container::default() });
+        let labels = &mut inspect.config.labels;
+        let labeled_project = labels.get(crate::PROJECT_LABEL).cloned();
+        if related::is_run_by_hand(|key| labels.contains_key(key)) {
+            labels.retain(|key, _| key != crate::PROJECT_LABEL && key != crate::SERVICE_LABEL);
+        }
+        all.push(Container { inspect, labeled_project, ..Container::default() });
     }
     Ok(all)
 }

@@ -39,6 +39,7 @@ pub use {
     failures::Failures,
     fetch::{examine, examine_behind, trace},
     instance::instance_of,
+    related::list_all,
     state::command_advice,
     survey::{Ailment, survey},
     trace::Entrance,
@@ -50,6 +51,8 @@ const SERVICE_LABEL: &str = "com.docker.compose.service";
 const SCHEDULE_LABEL: &str = "io.isopod.compose.schedule";
 const DOMAIN_LABEL: &str = "isopod.proxy.domain";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+const CONFIG_HASH_LABEL: &str = "com.docker.compose.config-hash";
+const HOOK_LABEL: &str = "com.docker.compose.hook";
 
 /// The containers to explain.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,7 +8,10 @@ use isopod_client::{Client, ClientError, query};
 use isopod_yaml::lenient::text;
 use serde_json::{Value, json};
 
-use crate::{PROJECT_LABEL, SERVICE_LABEL, Subject, label};
+use crate::{
+    CONFIG_HASH_LABEL, DOMAIN_LABEL, HOOK_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL,
+    Subject, label,
+};
 
 impl Subject {
     /// Returns the engine's list of the subject's containers and of those that may affect them.
@@ -91,7 +94,29 @@ pub(crate) fn around(centre: &Value, all: &[Value]) -> Vec<Value> {
 /// Lists the containers that pass a filter, running or not.
 pub(crate) async fn list(client: &Client, filter: &Value) -> Result<Vec<Value>, ClientError> {
     let query = query(&[("all", "1"), ("filters", &filter.to_string())]);
-    client.get(&format!("/containers/json{query}")).await
+    let mut listed: Vec<Value> = client.get(&format!("/containers/json{query}")).await?;
+    for container in &mut listed {
+        let is_foreign = is_run_by_hand(|key| label(container, key).is_some());
+        if let Some(labels) = container["Labels"].as_object_mut().filter(|_| is_foreign) {
+            labels.retain(|key, _| key != PROJECT_LABEL && key != SERVICE_LABEL);
+        }
+    }
+    Ok(listed)
+}
+
+/// Lists all containers. One that was run by hand lacks the labels of a project and a service, which it
+/// inherits from a project's image.
+///
+/// # Errors
+/// Fails if the engine does not answer.
+pub async fn list_all(client: &Client) -> Result<Vec<Value>, ClientError> {
+    list(client, &json!({})).await
+}
+
+/// Reports whether a container is no part of any project. One with a domain is, since the proxy names its
+/// route after the project.
+pub(crate) fn is_run_by_hand(has_label: impl Fn(&str) -> bool) -> bool {
+    ![CONFIG_HASH_LABEL, ONE_OFF_LABEL, HOOK_LABEL, DOMAIN_LABEL].into_iter().any(has_label)
 }
 
 fn with_label(key: &str, value: &str) -> Value {

@@ -23,7 +23,7 @@ impl Secrets {
     /// Reads the variables of a container's project. An engine that stores none, or shows none to this
     /// client, gives an empty set. After an error, the report withholds logs and health checks.
     pub(crate) async fn read(client: &Client, container: &Container) -> Self {
-        let Some(project) = container.project() else { return Self::default() };
+        let Some(project) = &container.labeled_project else { return Self::default() };
         let read = async {
             let mut stored = vec![client.apps().effective_variables(project).await?];
             // After a rollback or `env set --no-release`, the container has an earlier value.

@@ -35,6 +35,26 @@ configs:
 YAML
 }
 
+# write_talker: prints a project that prints its variable TOKEN.
+write_talker() {
+    cat <<'YAML'
+services:
+  web:
+    image: bb
+    restart: always
+    stop_grace_period: 0s
+    command: [sh, -c, 'echo "token is $$TOKEN"; exec sleep 9999']
+    environment: [TOKEN]
+YAML
+}
+
+# said HOST COMMAND...: counts the equal lines about the token that a command of isopod prints.
+said() {
+    host=$1
+    shift
+    on "$host" isopod "$@" --project-name shop | grep -o 'token is.*' | sort | uniq -c | sed 's/^ *//'
+}
+
 # order HOST COUNT
 order() {
     for number in $(seq "$2"); do

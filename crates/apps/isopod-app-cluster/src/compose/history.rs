@@ -4,6 +4,7 @@
 
 mod earlier;
 mod per_service;
+mod retired;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +20,7 @@ use isopod_transaction::history::{self, Healths};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::retired::Retired;
 use super::document::{self, Slot};
 use super::model::identity;
 pub(crate) use super::model::{ServiceRelease, Services, summarize};
@@ -38,6 +40,7 @@ struct Record {
     application: Application,
     /// The work of the open transaction.
     task: Option<Task>,
+    retired: Option<Retired>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,6 +54,7 @@ pub(crate) struct History {
     pub(super) query: Query,
     pub(crate) application: Application,
     pub(super) task: Option<Task>,
+    pub(crate) retired: Retired,
     models: BTreeMap<u64, Services>,
     /// The numbers of the models that differ from their Secrets.
     unsaved: BTreeSet<u64>,
@@ -79,7 +83,11 @@ impl History {
         let mut history = Self::new(query);
         let mut earlier = Vec::new();
         if let Some(secret) = record {
-            let Record { application, task } = document::decode(&secret)?;
+            let Record { application, task, retired } = document::decode(&secret)?;
+            history.retired = retired.unwrap_or_else(|| Retired::unknown(&application));
+            // Nodes do not learn of a deletion, so their earlier lines may be a namesake's.
+            let created_s = secret.metadata.creation_timestamp.map_or(0, |time| time.seconds());
+            history.retired.since_s = history.retired.since_s.max(created_s);
             history.application = application;
             history.task = task;
             history.storage = Storage::Stored(secret.metadata.resource_version);
@@ -105,6 +113,7 @@ impl History {
             query: query.clone(),
             application,
             task: None,
+            retired: Retired::default(),
             models: BTreeMap::new(),
             unsaved: BTreeSet::new(),
             storage: Storage::Absent,
@@ -241,6 +250,28 @@ impl History {
         }
     }
 
+    /// Adds the values of the expired sources among `objects` to the record, unless a kept one has them.
+    pub(super) async fn retire_values(
+        &mut self,
+        client: &Client,
+        objects: &[(Resource, Value)],
+    ) -> Result<()> {
+        let (mut kept, mut expired) = (Vec::new(), Vec::new());
+        for (_, object) in objects.iter().filter(|(_, it)| it["type"] == SOURCE_TYPE) {
+            let source: Source = document::decode(&Secret::from_json(object)?)?;
+            if self.needs(object) { &mut kept } else { &mut expired }.extend(source.stored);
+        }
+        expired.retain(|(_, old)| kept.iter().all(|(_, it)| it.value != old.value));
+
+        let mut retired = self.retired.clone();
+        retired.add(expired, Timestamp::now().seconds());
+        if retired == self.retired {
+            return Ok(());
+        }
+        self.retired = retired;
+        self.save(client).await
+    }
+
     /// Reports whether another driver could continue from what was saved.
     pub(super) fn is_stored(&self) -> bool {
         matches!(self.storage, Storage::Stored(_))
@@ -276,7 +307,11 @@ impl History {
 
         let task = self.task.clone().filter(|_| self.application.transaction.is_some());
         let is_restoring = task.as_ref().is_some_and(|task| task.restore_from.is_some());
-        let record = Record { application: self.application.clone(), task };
+        let record = Record {
+            application: self.application.clone(),
+            task,
+            retired: Some(self.retired.clone()),
+        };
         let slot = self.slot(&self.name("record"), RECORD_TYPE);
         let saved = if let Storage::Stored(revision) = &self.storage {
             let secret =

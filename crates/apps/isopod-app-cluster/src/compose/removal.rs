@@ -69,11 +69,13 @@ pub(crate) async fn objects(client: &Client, query: &Query) -> Result<Vec<(Resou
 /// Deletes the objects that no release needs, apart from those of `spared` kinds.
 pub(super) async fn prune(
     client: &Client,
-    history: &History,
-    query: &Query,
+    history: &mut History,
     spared: &[Resource],
 ) -> Result<()> {
-    for (resource, object) in objects(client, query).await? {
+    let all = objects(client, &history.query).await?;
+    history.retire_values(client, &all).await?;
+
+    for (resource, object) in all {
         if history.needs(&object) || spared.contains(&resource) {
             continue;
         }

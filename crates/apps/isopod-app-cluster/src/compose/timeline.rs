@@ -14,15 +14,14 @@ use isopod_client::query;
 use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
 use isopod_log_archive::{Archive, Mask};
-use isopod_release::{Directories, read_released_variables};
-use isopod_timeline::transfer::{Shares, read_noted};
+use isopod_timeline::transfer::{Shares, name_of_notes, read_noted};
 use isopod_timeline::{Batch, Excerpt, Range, SITE, Store, name_on_cluster};
 use serde_json::Value;
 
 use super::history::{History, all_records};
 use super::lock;
 use crate::logs::{ask_node, ask_nodes};
-use crate::{Address, Deployed};
+use crate::{Address, Deployed, PastValues};
 
 /// The nodes have stored their samples this long after the end of a minute.
 const SAMPLE_DELAY: Duration = Duration::from_secs(5);
@@ -37,11 +36,30 @@ pub async fn read(
 ) -> Result<Timeline> {
     let namespace = &deployed.query.namespace;
     let local = match data_root {
-        Some(data_root) => read_noted(data_root, namespace, &record.name, range)
+        Some(data_root) => read_noted(data_root, namespace, &label_value(&record.name), range)
             .context("cannot read this server's part of the timeline")?,
         None => Excerpt::default(),
     };
-    timeline(&deployed.connection.client, namespace, record, range, &local).await
+    let values = deployed.past_values().await?;
+    timeline(&deployed.connection.client, namespace, record, range, &local, Some(&values)).await
+}
+
+/// Stores a command or an alert in this machine's timeline of an application. `namespace` is that of one on
+/// the cluster.
+pub fn note(
+    data_root: &Path,
+    name: &str,
+    namespace: Option<&str>,
+    event: TimelineEvent,
+) -> std::io::Result<()> {
+    let on_cluster = namespace.map(|namespace| name_of_notes(namespace, &label_value(name)));
+    Store::of(data_root).note(on_cluster.as_deref().unwrap_or(name), event)
+}
+
+/// Returns the namespace of an application for which none is named.
+#[must_use]
+pub fn default_namespace(name: &str) -> String {
+    Address::default().query(name).namespace
 }
 
 /// Notes failovers, and judges the errors of releases. Every server does, and a reader drops the repetitions.
@@ -74,27 +92,28 @@ pub(crate) async fn copy_to_engine(
     engine: &isopod_client::Client,
     namespace: &str,
     name: &str,
+    values: Result<PastValues>,
 ) -> Vec<String> {
     let copy = async {
+        let values = values?;
+        anyhow::ensure!(
+            values.has_record,
+            "the move was interrupted, and its logs can no longer be masked"
+        );
         let data_root = PathBuf::from(engine.info().await?.docker_root_dir);
         let isopod_client::api::apps::Lookup::Known(record) = engine.apps().find(name).await?
         else {
             anyhow::bail!("the engine has no record of it");
         };
-        let (mut excerpt, mut gaps) = gather(client, namespace, &record, "").await?;
+        let (mut excerpt, mut gaps) = gather(client, namespace, &record, "", Some(&values)).await?;
         excerpt.drop_before(&record);
         let (store, application) = (Store::of(&data_root), name.to_owned());
         tokio::task::spawn_blocking(move || store.import(&application, &excerpt)).await??;
 
         // An engine's archive has no stored value, since a search forgets one that was replaced.
-        let present = engine.apps().effective_variables(name).await?;
-        let directories = Directories { data_root: &data_root, run_directory: Path::new(".") };
-        let released = read_released_variables(directories, name)?;
-        let mask = Mask::new(present.iter().chain(released.iter().flatten()));
-
+        let mask = (&values.mask(), values.since);
         for node in client.list(&Resource::NODES, &Query::default()).await? {
-            let copied =
-                copy_logs(client, node.name(), &data_root, namespace, &record, &mask).await;
+            let copied = copy_logs(client, node.name(), &data_root, namespace, &record, mask).await;
             gaps.extend(
                 copied.err().map(|it| format!("the logs on {} are missing: {it:#}", node.name())),
             );
@@ -111,7 +130,7 @@ async fn copy_logs(
     data_root: &Path,
     namespace: &str,
     record: &Application,
-    mask: &Mask,
+    (mask, since): (&Mask, Timestamp),
 ) -> Result<()> {
     let route = format!("logArchive/{namespace}/{}", label_value(&record.name));
     let archive = Archive::on_engine(data_root, &record.name);
@@ -125,7 +144,7 @@ async fn copy_logs(
         let (record, mask) = (record.clone(), mask.clone());
         let add = tokio::task::spawn_blocking(move || {
             let names = service_names(&record);
-            let added = import.add(&part, Some(&mask), |source, time| {
+            let added = import.add(&part, Some((&mask, since)), |source, time| {
                 rename(&names, &mut source.service);
                 source.release = isopod_timeline::release_at(&record, time.seconds());
             });
@@ -142,11 +161,12 @@ async fn timeline(
     record: &Application,
     range: Range,
     local: &Excerpt,
+    values: Option<&PastValues>,
 ) -> Result<Timeline> {
     let text = |seconds: i64| Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000).rfc3339();
     let (since_s, until_s) = range.bounds_s();
     let period = query(&[("sinceTime", &text(since_s)), ("untilTime", &text(until_s))]);
-    let (mut excerpt, gaps) = gather(client, namespace, record, &period).await?;
+    let (mut excerpt, gaps) = gather(client, namespace, record, &period, values).await?;
     excerpt.unite(local);
     excerpt.drop_before(record);
 
@@ -155,12 +175,14 @@ async fn timeline(
     Ok(timeline)
 }
 
-/// Returns the entries of all nodes, and a sentence for each that did not answer.
+/// Returns the entries of all nodes, and a sentence for each that did not answer. Without `values`, their
+/// failed requests are left out.
 async fn gather(
     client: &Client,
     namespace: &str,
     record: &Application,
     period: &str,
+    values: Option<&PastValues>,
 ) -> Result<(Excerpt, Vec<String>)> {
     let route = format!("timeline/{namespace}/{}{period}", label_value(&record.name));
     let (mut shares, mut gaps) = (Shares::default(), Vec::new());
@@ -170,6 +192,10 @@ async fn gather(
                 "the node {node} did not answer, so its share is missing: {error:#}"
             ));
         }
+    }
+    match values {
+        Some(values) => shares.conceal(&values.path_mask(), values.since.seconds()),
+        None => shares.conceal(&Mask::default(), i64::MAX),
     }
     Ok((shares.finish(&service_names(record)), gaps))
 }
@@ -197,7 +223,7 @@ async fn judge(client: &Client, record: &Application) -> Result<()> {
         return Ok(());
     }
     let range = isopod_timeline::lookback(now_s, now_s);
-    let timeline = timeline(client, namespace, record, range, &Excerpt::default()).await?;
+    let timeline = timeline(client, namespace, record, range, &Excerpt::default(), None).await?;
     let Some(mark) = isopod_timeline::judge(record, &timeline, now_s) else { return Ok(()) };
     if crate::moving::nodes::is_under_way(client).await? {
         return Ok(());

@@ -328,13 +328,22 @@ impl Driver<'_> {
                     start_failures.push(format!("{error:#}"));
                 }
             }
+            // The record has them, and goes now.
+            let values = crate::PastValues::read(self.client, &plan.query()).await;
             removal::remove_objects(self.client, &plan.query()).await?;
             self.engine.apps().set_place(&plan.project, Place::Engine).await?;
             let record = apps::request("move", Operation::Record(None));
             self.engine.apps().run(&plan.project, &record).await?;
             let (namespace, name) = (&plan.namespace, &plan.project);
             notes.extend(
-                compose::timeline::copy_to_engine(self.client, &self.engine, namespace, name).await,
+                compose::timeline::copy_to_engine(
+                    self.client,
+                    &self.engine,
+                    namespace,
+                    name,
+                    values,
+                )
+                .await,
             );
         }
 

@@ -129,7 +129,7 @@ impl Queue {
             version: VERSION,
             application: name.clone(),
             author: Author {
-                name: author_of(&caller, request),
+                name: author_of(&caller, &request.author),
                 command: request.change.describe(),
                 time: Timestamp::now().rfc3339(),
             },
@@ -187,8 +187,8 @@ impl Queue {
 }
 
 /// Returns the name under which a request is recorded: the one that is known, and the one that it claims.
-pub(crate) fn author_of(caller: &Caller, request: &Request) -> String {
-    let claimed = if request.author.is_empty() { "the API" } else { &request.author };
+pub(crate) fn author_of(caller: &Caller, claimed: &str) -> String {
+    let claimed = if claimed.is_empty() { "the API" } else { claimed };
     caller.name.as_ref().map_or(claimed.to_owned(), |known| format!("{known} as {claimed}"))
 }
 

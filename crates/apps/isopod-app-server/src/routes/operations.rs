@@ -71,7 +71,7 @@ pub(super) fn start(
     action.extend(request.is_dry_run.then_some(" --dry-run"));
     action.extend(request.accepted_losses.iter().map(|loss| format!(" --accept {loss}")));
     let mut note = Note {
-        who: Some(author_of(&caller, request)),
+        who: Some(author_of(&caller, &request.author)),
         action: Some(action),
         application: Some(request.application.clone()),
         operation: None,

@@ -2,19 +2,25 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::response::Response;
+use http::StatusCode;
 use isopod_app_api::timeline::{
-    Comparison, ComparisonQuery, LogLines, LogQuery, Timeline, TimelineQuery,
+    Action, Comparison, ComparisonQuery, LogLines, LogQuery, Timeline, TimelineEvent,
+    TimelineEventKind, TimelineQuery,
 };
 use isopod_app_api::{Code, Problem, Scope};
+use isopod_base::times::Timestamp;
 use serde::de::DeserializeOwned;
 
-use super::answer::{Answer, Refusal, Sender};
+use super::access::data_root;
+use super::answer::{Answer, Refusal, Sender, read_json};
 use super::apps::read;
+use super::audit::Note;
 use crate::authorize::{Access, authorize};
 use crate::changes::check_name;
-use crate::operations::queue::Queue;
+use crate::operations::queue::{Queue, author_of};
 use crate::past::Past;
 
 const SCOPE_NAMES: [&str; 5] = ["cluster", "namespace", "kubeconfig", "context", "existing"];
@@ -43,6 +49,39 @@ pub(super) async fn timeline(
         past.timeline(&query, &queue.collector, &caller.role).await
     })
     .await
+}
+
+/// Adds a command to an application's timeline and to the audit log.
+#[utoipa::path(
+    post,
+    path = "/v1/apps/{name}/timeline",
+    params(("name" = String, Path)),
+    request_body = Action,
+    responses((status = NO_CONTENT), (status = "default", body = Problem)),
+)]
+pub(super) async fn note(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(name): Path<String>,
+    body: axum::body::Body,
+) -> Answer<(Extension<Note>, StatusCode)> {
+    check_name(&name)?;
+    authorize(&caller, Access::Settings)?;
+    let Action { author, command, namespace } = read_json(body).await?;
+    let who = author_of(&caller, &author);
+
+    let event = TimelineEvent {
+        time_s: Timestamp::now().seconds(),
+        kind: TimelineEventKind::Action,
+        text: format!("{who} ran {command}"),
+        ..TimelineEvent::default()
+    };
+    let data_root = data_root(&queue)?.to_owned();
+    let store =
+        move || isopod_app_cluster::timeline::note(&data_root, &name, namespace.as_deref(), event);
+    tokio::task::spawn_blocking(store).await??;
+    let note = Note { who: Some(who), action: Some(command), ..Note::default() };
+    Ok((Extension(note), StatusCode::NO_CONTENT))
 }
 
 /// Searches the logs of an application's containers, also of those that are gone.

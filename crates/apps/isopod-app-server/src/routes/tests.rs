@@ -124,6 +124,7 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/trash", 0),
         ("POST /v1/apps/{name}/blobs", 2),
         ("POST /v1/apps/{name}/images", 3),
+        ("POST /v1/apps/{name}/timeline", 3),
         ("POST /v1/operations/{id}/cancel", 2),
         ("POST /v1/tokens", 3),
         ("PUT /v1/domain", 3),

@@ -15,7 +15,6 @@ use isopod_base::{Digest, chain, stored};
 use isopod_command::output::{stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_http::RequestError;
-use isopod_timeline::Store;
 
 use crate::status::{Machine, Report, count};
 use ledger::{Alert, FORMAT, Ledger};
@@ -199,7 +198,9 @@ pub(crate) fn note(data_root: &Path, alert: &Alert) {
     };
     // The alert was sent, and may be about the very disk that refuses this.
     if alert.part == "cluster" || data_root.join(isopod_client::api::apps::DIRECTORY).exists() {
-        Store::of(data_root).note(application.unwrap_or(isopod_timeline::SITE), event).ok();
+        let namespace = alert.subject.as_ref().and_then(|subject| subject.namespace.as_deref());
+        let name = application.unwrap_or(isopod_timeline::SITE);
+        isopod_app_cluster::timeline::note(data_root, name, namespace, event).ok();
     }
 }
 

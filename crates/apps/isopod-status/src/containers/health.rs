@@ -4,17 +4,17 @@ use anyhow::Result;
 use isopod_app_api::{AppHealth, HealthFault, HealthState};
 use isopod_client::Client;
 use isopod_compose::labels;
-use isopod_engine_diagnosis::name_of;
+use isopod_engine_diagnosis::{list_all, name_of};
 use serde_json::Value;
 
 use super::{Evidence, is_running, label, left_behind, outage_of};
 use crate::applications;
-use crate::engine::{CONTAINERS, in_time};
+use crate::engine::in_time;
 
 /// Judges the projects of an engine, or only the one that is named.
 pub async fn health(client: &Client, only: Option<&str>) -> Result<Vec<AppHealth>> {
     let is_wanted = |name: Option<&str>| only.is_none() || name == only;
-    let mut all: Vec<Value> = in_time(async { Ok(client.get(CONTAINERS).await?) }).await?;
+    let mut all = in_time(async { Ok(list_all(client).await?) }).await?;
     all.retain(|container| is_wanted(label(container, labels::PROJECT)));
 
     let evidence = Evidence::gather(client, all).await;

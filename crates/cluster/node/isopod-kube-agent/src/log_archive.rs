@@ -43,7 +43,7 @@ pub(crate) async fn store(worker: &Worker, path: PathBuf) {
     let root = worker.agent.options.root_directory.clone();
     let archive = archive(&root, &directory_name(pod.namespace(), project));
     let stored = spawn_blocking(move || {
-        // The node has no stored variables. A search masks them.
+        // A node may read only its own pods' values, so the server masks what it is sent.
         let store = |block: &Block| archive.append(block, &Mask::default(), Timestamp::now());
         let mut block = Block::new(source.clone());
         for line in text.split(|byte| *byte == b'\n') {
@@ -60,12 +60,13 @@ pub(crate) async fn store(worker: &Worker, path: PathBuf) {
 }
 
 /// Returns the lines of a project that a query matches, as text for [`isopod_log_archive::parse`]. They
-/// are the stored ones, those from its time on this machine's engine, and with `has_present` those that
-/// are still in its containers' own files.
+/// are the stored ones from `stored_since` on, those from its time on this machine's engine, and with
+/// `has_present` those that are still in its containers' own files.
 pub(crate) async fn read(
     agent: &Agent,
     (namespace, project): (&str, &str),
     query: Query,
+    stored_since: Option<Timestamp>,
     has_present: bool,
 ) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
@@ -94,12 +95,11 @@ pub(crate) async fn read(
     let data_root = agent.options.engine_data_root.clone();
     let (namespace, project) = (namespace.to_owned(), project.to_owned());
     spawn_blocking(move || {
-        text.extend(own.read(&query)?);
+        text.extend(own.read(&Query { since: query.since.max(stored_since), ..query.clone() })?);
         if let Some(data_root) = data_root
             && isopod_timeline::transfer::is_on_cluster(&data_root, &namespace, &project)?
         {
-            // A pod's lines have no ID. An earlier move has copied them there, and their nodes still have them.
-            let query = Query { skipped_ids: [String::new()].into(), ..query };
+            // An earlier move has copied the pods' lines from before `stored_since` there.
             text.extend(Archive::on_engine(&data_root, &project).read(&query)?);
         }
         Ok(text)

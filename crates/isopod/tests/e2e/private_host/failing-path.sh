@@ -46,6 +46,33 @@ touch site/repaired
 is 200 code /cgi-bin/order/7
 is_well
 
+# A stored value in a path is masked, though it looks like a word.
+echo open-sesame | isopod env set -p shop --no-release HOOK
+rm site/repaired
+for _ in 1 2 3 4 5; do is 500 code /cgi-bin/order/open-sesame/1; done
+both_say 'GET /cgi-bin/order/<stored HOOK>/* keeps failing'
+if grep sesame said; then false; fi
+await says '5 × 500 GET shop.test/cgi-bin/order/<stored HOOK>' isopod timeline shop
+says '/cgi-bin/order/<stored HOOK>' isopod proxy logs --errors
+if grep -r sesame /var/lib/isopod/timeline-v1; then false; fi
+touch site/repaired
+is 200 code /cgi-bin/order/open-sesame/1
+is_well
+
+# A container with the labels of a built image is no part of the project.
+fails '' isopod run --name by-hand --label com.docker.compose.project=shop --label com.docker.compose.service=web demo false
+is_well
+isopod rm by-hand
+
+# A command in a container is an action, without its arguments. An operand names the application.
+isopod compose exec -T db echo private </dev/null
+isopod compose run --rm -T db echo private </dev/null
+says 'ran compose exec db' isopod timeline shop
+grep 'ran compose run db' said
+if grep private said; then false; fi
+says 'good' env -C / isopod releases shop
+fails 'give APP or -p' isopod timeline shop -p blog
+
 isopod proxy maintenance on shop
 both_say 'http://shop.test/ shows its maintenance page, which was turned on'
 grep -F 'isopod proxy maintenance off shop' said

@@ -98,3 +98,6 @@ echo other-token | isopod env set -p shop --no-release TOKEN
 isopod compose restart web
 await is $((starts + 1)) eval 'isopod logs --grep version web | wc -l'
 is '' lines logs --grep s3cr3t
+# It was never stored, so it stays masked once no release has it.
+isopod down
+is '' lines logs --grep s3cr3t

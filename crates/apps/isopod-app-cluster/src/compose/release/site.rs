@@ -99,7 +99,12 @@ impl Store for ClusterSite<'_> {
     }
 
     async fn add_source(&mut self, id: &str, source: &Source) -> Result<bool> {
-        self.history.add_source(self.client, id, source).await
+        let is_stored = self.history.add_source(self.client, id, source).await?;
+        if !is_stored {
+            let now_s = isopod_base::times::Timestamp::now().seconds();
+            self.history.retired.add(source.stored.clone(), now_s);
+        }
+        Ok(is_stored)
     }
 
     async fn variables(&self) -> Result<Variables> {
@@ -244,9 +249,7 @@ impl Runtime for ClusterSite<'_> {
             // The next release deletes what stays.
             Verdict::Returned { .. } | Verdict::Stayed | Verdict::Failed => return,
         };
-        if let Err(error) =
-            removal::prune(self.client, self.history, &self.history.query, spared).await
-        {
+        if let Err(error) = removal::prune(self.client, self.history, spared).await {
             warn(format!("cannot delete the objects of older releases: {error:#}"));
         }
     }

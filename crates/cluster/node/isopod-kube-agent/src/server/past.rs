@@ -29,7 +29,8 @@ pub(super) async fn logs(
         until: time(parameters, "untilTime")?,
         ..Query::default()
     };
-    bytes(log_archive::read(agent, project, query, parameters.flag("present")).await)
+    let stored_since = time(parameters, "storedSinceTime")?;
+    bytes(log_archive::read(agent, project, query, stored_since, parameters.flag("present")).await)
 }
 
 pub(super) async fn timeline(
