@@ -11,6 +11,7 @@ mod copied;
 mod deploy_keys;
 mod directories;
 mod engine;
+mod excluded;
 mod hooks;
 mod host_image;
 mod lease;

@@ -10,10 +10,10 @@ use isopod_restic::{Error, Stage};
 use super::Session;
 use super::files::refuse_if_in_use;
 use crate::engine::is_mounted;
+use crate::excluded::Exclusion;
 use crate::manifest::{Data, Owner};
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
-use crate::save::inventory::is_excluded_file;
 
 /// Saved data, and the place that gets it.
 pub(super) struct Transfer<'a> {
@@ -116,10 +116,13 @@ impl<'a> Staged<'a> {
         occupied: &BTreeSet<PathBuf>,
         mut keep: impl FnMut(Replaced<'_>) -> Result<()>,
     ) -> Result<()> {
-        for (Transfer { data, .. }, stage) in &self.stages {
-            let (patterns, name) = (&data.exclude_files, data.name());
+        for (Transfer { data, target }, stage) in &self.stages {
+            let patterns = data.exclude_files.clone();
             if !patterns.is_empty() {
-                stage.keep_excluded(|relative| is_excluded_file(patterns, &name, relative))?;
+                let trees =
+                    stage.path().into_iter().chain([&**target]).map(Path::to_owned).collect();
+                let exclusion = Exclusion { patterns, name: data.name(), trees };
+                stage.keep_excluded(|relative| exclusion.has(relative))?;
             }
         }
 

@@ -15,12 +15,13 @@ use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 use isopod_restic::{Content, Part, Writer};
 
-use super::inventory::{DumpCommand, Inventory, is_excluded_file};
+use super::inventory::{DumpCommand, Inventory};
 use super::locks::Locks;
 use super::releases::Releases;
 use super::store::{Job, why_unreadable};
 use super::units::Unit;
 use super::writers::{self, Survey};
+use crate::excluded::Exclusion;
 use crate::manifest::{Data, Owner};
 use crate::output::{note, with_progress};
 use crate::pause::Pause;
@@ -418,8 +419,8 @@ pub(super) fn parts(settings: &Settings, all: &[Data], indexes: &BTreeSet<usize>
             return part;
         }
 
-        let name = data.name();
-        part.excluding(move |relative| is_excluded_file(&patterns, &name, relative))
+        let exclusion = Exclusion { patterns, name: data.name(), trees: vec![data.path.clone()] };
+        part.excluding(move |relative| exclusion.has(relative))
     };
     indexes.iter().map(|index| part(&all[*index])).collect()
 }

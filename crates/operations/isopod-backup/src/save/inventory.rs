@@ -528,14 +528,8 @@ pub(super) fn switch(keys: &BTreeMap<String, String>, key: &str) -> Result<bool>
     }
 }
 
-/// Returns whether one of the patterns of `--exclude-files` fits a path within the data of a name.
-pub(crate) fn is_excluded_file(patterns: &[String], name: &str, relative: &Path) -> bool {
-    let path = format!("{name}/{}", relative.display());
-    patterns.iter().any(|pattern| matches(pattern, &path))
-}
-
 /// Returns whether a name fits a pattern in which `*` stands for any text, and nothing else is special.
-pub(super) fn matches(pattern: &str, name: &str) -> bool {
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
     let escaped = pattern.replace('\\', "\\\\").replace('?', "\\?").replace('[', "\\[");
     isopod_base::wildcard::fnmatch(escaped.as_bytes(), name.as_bytes(), Default::default())
 }

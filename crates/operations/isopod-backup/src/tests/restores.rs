@@ -312,6 +312,20 @@ fn a_restore_spares_the_files_that_its_backup_has_excluded() {
 }
 
 #[test]
+fn a_restored_database_has_the_log_of_its_own_time() {
+    let Some(world) = World::new("restore of an excluded log") else { return };
+    let machine = world.machine_with_image("a");
+    let run = |script| machine.ok("run --rm --network none -v data:/d -w /d demo sh -c", script);
+    run("mkdir -p pg/pg_wal; echo old | tee a.db a.db-wal pg/PG_VERSION pg/pg_wal/1 b.db");
+    machine.ok("backup --exclude-files *wal", "");
+    run("echo new | tee a.db a.db-wal pg/pg_wal/1 pg/pg_wal/2 b.db-wal; rm b.db");
+
+    machine.ok("restore --volume data --yes", "");
+    let state = run("echo $(grep -r . * | sort)");
+    assert_eq!(state, "a.db-wal:old a.db:old b.db:old pg/PG_VERSION:old pg/pg_wal/1:old\n");
+}
+
+#[test]
 fn a_repeated_restore_starts_what_the_killed_one_has_stopped() -> io::Result<()> {
     let Some(world) = World::new("repeated restore of a volume") else { return Ok(()) };
     let machine = world.machine_with_image("a");

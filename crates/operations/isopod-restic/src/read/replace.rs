@@ -93,6 +93,11 @@ impl Reader<'_> {
 }
 
 impl Stage {
+    /// Returns the location of the staged tree, until it is installed.
+    pub fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
     /// Returns the files that are left out and the directories that are left empty, relative to
     /// the target.
     pub fn damaged(&self) -> &[PathBuf] {
@@ -126,7 +131,9 @@ impl Stage {
                     if is_stage(&name) {
                         continue;
                     }
-                    match is_excluded(&directory.join(&name)) {
+                    // The filter may look at other files, and so have decided otherwise for the backup.
+                    let is_saved = new.join(&name).symlink_metadata().is_ok();
+                    match !is_saved && is_excluded(&directory.join(&name)) {
                         true => link_tree(&old.join(&name), &new.join(&name))?,
                         false => pending.push(directory.join(name)),
                     }
