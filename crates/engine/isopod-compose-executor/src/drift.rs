@@ -6,13 +6,15 @@ use std::path::Path;
 use isopod_client::api::optional;
 use isopod_compose::{Drift, Node, Project, Service, labels};
 use isopod_docker_types::{
-    ContainerSummary, NetworkCreateRequest, NetworkInspect, Volume, VolumeCreateRequest,
+    ContainerSummary, NetworkCreateRequest, NetworkInspect, Plugin, Volume, VolumeCreateRequest,
 };
 
 use crate::error::{Error, Result};
 use crate::execute::Executor;
 use crate::network::{network_request, volume_request};
 use crate::observe::{Labeled, Snapshot, label_filter, text};
+
+const PLUGIN_ID_DIGITS: usize = 64;
 
 /// Compares what the selected services use with its definition.
 pub(crate) async fn detect(
@@ -48,7 +50,7 @@ pub(crate) async fn detect(
     }
     for (key, volume) in &snapshot.volumes {
         if !is_managed("volumes", key, &project.volumes[key], &volume.name, &volume.labels)
-            || !volume_differs(volume, &volume_request(project, key))
+            || !volume_differs(volume, &resolved_volume(executor, key).await?)
         {
             continue;
         }
@@ -102,8 +104,9 @@ pub async fn changed_volumes(
     let mut changed = Vec::new();
     for (key, node) in project.volumes.iter().filter(|(_, node)| node.get("external").is_none()) {
         let volume = existing.iter().find(|volume| volume.name == text(node, "name"));
-        if volume.is_some_and(|volume| volume_differs(volume, &volume_request(project, key)))
+        if let Some(volume) = volume
             && selected.iter().any(|service| service.uses("volumes", key))
+            && volume_differs(volume, &resolved_volume(executor, key).await?)
         {
             changed.push(text(node, "name"));
         }
@@ -131,6 +134,20 @@ fn network_differs(network: &NetworkInspect, request: &NetworkCreateRequest) -> 
                     && matches(&declared.ip_range, &actual.ip_range)
             })
         })
+}
+
+/// Returns the request for a volume, with the name of a plugin that the file gives by its ID. The
+/// engine reports only that name.
+async fn resolved_volume(executor: &Executor<'_>, key: &str) -> Result<VolumeCreateRequest> {
+    let mut request = volume_request(executor.project, key);
+    let driver = &request.driver;
+    if driver.len() == PLUGIN_ID_DIGITS && driver.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let answer = executor.client.get::<Plugin>(&format!("/plugins/{driver}/json")).await;
+        if let Some(plugin) = optional(answer)? {
+            request.driver = plugin.name;
+        }
+    }
+    Ok(request)
 }
 
 fn volume_differs(volume: &Volume, request: &VolumeCreateRequest) -> bool {

@@ -122,6 +122,22 @@ fn our_commands() {
 }
 
 #[test]
+fn a_compose_file_may_name_a_plugin_by_its_id() {
+    let Some(it) = Plugins::start("\"$ISOPOD\"") else { return };
+    it.check("prepare 1; client plugin create test plugin; client plugin enable test", "test");
+    it.fixture.write(
+        "compose.yaml",
+        "name: shop
+services: {db: {image: bb, command: 'true', network_mode: none, volumes: ['data:/v']}}
+volumes: {data: {driver: $PLUGIN}}",
+    );
+
+    let run = "export PLUGIN=$(client plugin inspect -f '{{.Id}}' test); client compose";
+    it.check(&format!("{run} run --rm -T db sh -c 'echo kept >/v/file'"), "");
+    it.check(&format!("{run} create --yes; {run} run --rm -T db cat /v/file"), "kept");
+}
+
+#[test]
 fn the_engine_checks_consent_and_limited_sockets() {
     let Some(it) = Plugins::start("docker") else { return };
     it.check("prepare 1; publish latest", "");
