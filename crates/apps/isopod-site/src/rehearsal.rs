@@ -1,5 +1,7 @@
 //! A recovered server that has not taken over yet. It is a copy of production with all its credentials,
 //! so its containers have no route out, and its agent makes no backups and sends nothing.
+//!
+//! While the table exists, the engine also keeps containers off the host's network and off macvlans.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -68,10 +70,41 @@ fn lock_mark() -> Result<Option<File>> {
 pub(crate) fn end() -> Result<bool> {
     let Some(_lock) = lock_mark()? else { return Ok(false) };
     // The mark goes last. While it exists, `status` fails and the command can be repeated.
+    // An engine writes the table when it starts, so that comes first.
+    block_on(engine(true).version())?;
     without_table().commit("open the containers' route out")?;
+    block_on(reconnect())?;
     std::fs::remove_file(mark()).with_context(|| format!("cannot delete {}", mark().display()))?;
     isopod_base::files::sync_directory(STATE_DIRECTORY.as_ref())?;
     Ok(true)
+}
+
+/// Restarts the containers that the engine has kept off their networks, and then those that share one's.
+async fn reconnect() -> Result<()> {
+    let client = engine(false);
+    let mut macvlans = client.networks().list(&Default::default()).await?;
+    macvlans.retain(|network| network.driver == "macvlan");
+
+    let running = client.containers().list(false, &Default::default()).await?;
+    let isolated = Vec::from_iter(running.iter().filter(|it| {
+        it.host_config.network_mode == "host"
+            || macvlans
+                .iter()
+                .any(|network| it.network_settings.networks.contains_key(&network.name))
+    }));
+    let guests = running.iter().filter(|guest| {
+        let owner = guest.host_config.network_mode.strip_prefix("container:");
+        owner.is_some_and(|owner| {
+            let name = format!("/{owner}");
+            isolated.iter().any(|it| it.id.starts_with(owner) || it.names.contains(&name))
+        })
+    });
+
+    for container in isolated.iter().copied().chain(guests) {
+        let restarted = client.containers().restart(&container.id, None).await;
+        restarted.with_context(|| format!("cannot restart the container {:.12}", container.id))?;
+    }
+    Ok(())
 }
 
 /// Lets connections be forwarded only to this machine's own containers and pods.

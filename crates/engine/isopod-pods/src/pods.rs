@@ -209,6 +209,11 @@ impl Pods {
     /// Takes the sandbox's name, addresses and host ports, in memory. Also returns the ID of the
     /// sandbox whose network it joins.
     fn reserve(&self, config: SandboxConfig) -> Result<(Sandbox, Option<String>)> {
+        // The node tries again, so the pod starts once the server has taken over.
+        if config.host_network && isopod_network::is_rehearsal()? {
+            let message = "this server is a rehearsal, so no pod gets the host's network";
+            return Err(Error::new(ErrorKind::Unavailable, message));
+        }
         let mut sandbox = Sandbox {
             id: isopod_base::id::full(),
             created_at_ns: i64::try_from(Timestamp::now().nanos()).unwrap_or(i64::MAX),

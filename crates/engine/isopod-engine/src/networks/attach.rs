@@ -316,6 +316,8 @@ impl NetworkService {
                 host_network.attach(namespace, &bridge, &attachment)?;
                 host_network.announce(&bridge, &endpoint.host_interface, endpoint.mac, &own)
             }
+            // It gets its interface when the server takes over and restarts it.
+            NetworkDriver::Macvlan if isopod_network::is_rehearsal()? => return Ok(()),
             NetworkDriver::Macvlan => {
                 let options = MacvlanOptions::parse(&network.options)?;
                 let parent = options.parent.unwrap_or_default();

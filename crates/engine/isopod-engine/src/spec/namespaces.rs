@@ -59,6 +59,10 @@ pub(crate) fn of(specs: &SpecService, record: &Record) -> Result<Namespaces> {
     }
 
     match &host.network_mode {
+        // It has only a loopback interface, until the server takes over and restarts it.
+        NetworkMode::Host if record.pod.is_none() && isopod_network::is_rehearsal()? => {
+            own.insert(NamespaceKind::Network, None);
+        }
         NetworkMode::Host => {}
         NetworkMode::Container(other) => {
             let pid = process_of(specs, record, other, "network")?;

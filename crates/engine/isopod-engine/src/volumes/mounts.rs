@@ -9,12 +9,14 @@ use crate::background::{blocking, cleanup};
 use crate::container_store::Record;
 use crate::directory::make_directory;
 use crate::error::{Error, Result};
-use crate::{MountKind, MountPoint, Volume};
+use crate::{ErrorKind, MountKind, MountPoint, Volume};
 use rustix::mount::UnmountFlags;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+const NETWORK_FILE_SYSTEMS: [&str; 6] = ["9p", "ceph", "cifs", "nfs", "nfs4", "smb3"];
 
 impl Volume {
     /// The words of its option `o`.
@@ -27,6 +29,11 @@ impl Volume {
         let kind = self.options.get("type").map(String::as_str);
         let binds = self.mount_options().chain(kind).any(|word| matches!(word, "bind" | "rbind"));
         self.options.get("device").filter(|_| binds && !self.is_of_plugin())
+    }
+
+    fn is_shared_for_writing(&self) -> bool {
+        self.options.get("type").is_some_and(|kind| NETWORK_FILE_SYSTEMS.contains(&kind.as_str()))
+            && !self.mount_options().any(|word| word == "ro")
     }
 
     fn has_device(&self) -> bool {
@@ -151,6 +158,17 @@ impl VolumeService {
 fn mount_device(volume: &Volume, place: &Path) -> Result<()> {
     if crate::tree::is_mount_point(rustix::fs::CWD, place) {
         return Ok(());
+    }
+    // No firewall rule can tell the kernel's own connection from the host's others.
+    if volume.is_shared_for_writing() && isopod_network::is_rehearsal()? {
+        return Err(Error::new(
+            ErrorKind::Forbidden,
+            format!(
+                "this server is a rehearsal, and would write to production's files in the volume {}: \
+                 recover with --take-over once the old server is off",
+                volume.name
+            ),
+        ));
     }
     make_directory(place, 0o700)?;
     let option = |name| volume.options.get(name).map_or("none", String::as_str);

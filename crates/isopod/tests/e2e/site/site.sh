@@ -79,6 +79,11 @@ server() {
     deploy
     on a isopod exec shop-web-1 sh -c 'echo order >"/data/a \$b"'
     grep 'nothing is backed up' deployment
+    # The traffic of these is not forwarded by the host.
+    on a isopod network create -d macvlan -o parent=eth0 --subnet 192.0.2.0/24 --ip-range 192.0.2.200/30 lan
+    for network in host lan container:on-host; do
+        on a isopod run -d --name "on-${network%:*}" --network $network --stop-signal SIGKILL demo sleep 9999
+    done
     says 'Nothing is backed up' at a status
 
     fails 'not added' at a site alerts add mail "smtp://me:secret@$laptop" --to me@shop.test
@@ -122,6 +127,11 @@ server() {
     on new isopod system shutdown
     on new nft delete table inet isopod-rehearsal
     fails 'refused' on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
+    for name in on-host on-lan on-container; do
+        fails 'unreachable' on new isopod exec $name wget -qO- "http://$laptop:8000/charge"
+    done
+    on new isopod volume create -o type=nfs -o "o=addr=$laptop" -o device=:/rows shared
+    fails "production's files" on new isopod run --rm -v shared:/rows demo true
     fails 'site take-over' at new status --check
     says 'site take-over' at new explain
     # A reload of the firewall deletes every table.
@@ -129,7 +139,8 @@ server() {
     await on new nft list table inet isopod-rehearsal
     at new site take-over
     on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
-    [ "$(received ^/charge)" = 1 ]
+    for name in on-host on-lan on-container; do on new isopod exec $name wget -qO- "http://$laptop:8000/charge"; done
+    [ "$(received ^/charge)" = 4 ]
     fails 'in use' at new site recover recovery
 
     on new isopod exec shop-web-1 touch /tmp/ill
