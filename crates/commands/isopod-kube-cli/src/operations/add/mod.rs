@@ -5,6 +5,7 @@
 
 mod addresses;
 pub(super) mod configuration;
+mod encryption;
 mod installation;
 pub(super) mod shell;
 
@@ -24,6 +25,7 @@ use super::{block_on, say};
 use crate::Action;
 use addresses::{Choice, Network};
 use configuration::Configuration;
+use encryption::{Host, WireGuard};
 use shell::{Shell, write_file};
 
 const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
@@ -156,6 +158,7 @@ async fn add(flags: &Parsed) -> Result<()> {
 
     let members = status(&machines[0]).await.nodes;
     let choices = choose_addresses(&machines, &members).await?;
+    choose_backend(&machines, &choices).await?;
 
     let first = &start_first(&machines[0], &choices[0], &members, timeout).await?;
     let settings = shared_settings(first).await?;
@@ -257,6 +260,8 @@ fn check(machines: &[Machine]) -> Result<()> {
 /// The address by which a machine joins.
 struct Address {
     ip: Option<IpAddr>,
+    /// That one, or else the login's.
+    likely_ip: Option<IpAddr>,
     /// The commands that give it to the machine's server.
     script: String,
 }
@@ -302,9 +307,33 @@ async fn choose_addresses(machines: &[Machine], members: &[Node]) -> Result<Vec<
             Some(setting) => write_file(addresses::SETTINGS, &setting),
             None => format!("rm -f {}\n", addresses::SETTINGS),
         };
-        chosen.push(Address { ip, script });
+        chosen.push(Address { ip, likely_ip: ip.or(network.login), script });
     }
     Ok(chosen)
+}
+
+/// Gives a new cluster WireGuard if a machine joins by a public address, unless the user has chosen.
+async fn choose_backend(machines: &[Machine], addresses: &[Address]) -> Result<()> {
+    let first = &machines[0];
+    let is_open = first.configuration.value("flannel-backend").is_none()
+        && machines.iter().any(|machine| machine.role.is_none());
+    let public =
+        addresses.iter().filter_map(|it| it.likely_ip).find(|ip| encryption::is_public(*ip));
+    let Some(public) = public.filter(|_| is_open) else { return Ok(()) };
+
+    let mut hosts = Vec::new();
+    for Machine { shell, name, role, .. } in machines {
+        let wireguard = WireGuard::parse(&shell.run(encryption::SURVEY).await?);
+        hosts.push(Host { name, is_member: role.is_some(), wireguard });
+    }
+    if encryption::needs_setting(&hosts, public)? {
+        first.shell.run(&write_file(encryption::SETTINGS, encryption::SETTING)).await?;
+        say(&format!(
+            "{public} is public, so {} encrypts pod traffic with WireGuard, on UDP 51820.",
+            encryption::SETTINGS
+        ))?;
+    }
+    Ok(())
 }
 
 fn registered_address(members: &[Node], machine: &Machine) -> Option<IpAddr> {
@@ -480,7 +509,7 @@ async fn await_node(
                 log.lines().map(|line| format!("\n  {}", isopod_command::output::sanitize(line)));
             bail!(
                 "{} is not ready after {} s. The machines must reach each other on TCP 6443, 2380 and \
-                 10250, and on UDP 8472. Its server's last output:{}",
+                 10250, and on UDP 8472, or 51820 with WireGuard. Its server's last output:{}",
                 machine.shell,
                 timeout.as_secs(),
                 String::from_iter(lines)
