@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_app::Commit;
+use isopod_compose::Project;
 use isopod_compose_files::is_placeholder;
 
-use crate::{Upload, git};
+use crate::inputs::BuildContext;
+use crate::{Unfetched, Upload, git};
 
 /// The arguments of `git` whose output [`parse_commit`] reads.
 pub const COMMIT_QUERY: [&str; 4] = ["log", "-1", "--no-show-signature", "--format=%H%n%an%n%s"];
@@ -20,7 +22,7 @@ pub enum Provenance {
     Checkout,
     /// They were pushed, fetched or unpacked. Git must not look at them: the configuration in an
     /// archive's `.git` could make it run any command.
-    Sent(Option<Commit>, Lineage),
+    Sent(Option<Commit>, Lineage, Box<Unfetched>),
     /// A client has uploaded them, and has asked Git itself.
     Uploaded(Box<Upload>),
 }
@@ -60,7 +62,7 @@ impl Provenance {
     fn commit(&self, directory: &Path) -> Result<Option<Commit>> {
         match self {
             Self::Checkout => checkout_commit(directory),
-            Self::Sent(commit, _) => Ok(commit.clone()),
+            Self::Sent(commit, ..) => Ok(commit.clone()),
             Self::Uploaded(upload) => Ok(upload.commit.clone()),
         }
     }
@@ -81,10 +83,31 @@ impl Provenance {
         Ok((Some(Commit { root: lineage.root.clone(), ..commit }), lineage))
     }
 
+    /// Fails if a project would use a Git LFS pointer or an empty submodule. With `builds`, the contexts
+    /// of its builds count too.
+    pub fn check_fetched(&self, project: &Project, builds: bool) -> Result<()> {
+        self.unfetched(&project.directory)?.check(project, builds)
+    }
+
+    /// Like [`Self::check_fetched`], for a build outside a compose project.
+    pub fn check_context_fetched(&self, directory: &Path) -> Result<()> {
+        let dockerfile = Some(directory.join("Dockerfile"));
+        let context = BuildContext { directory: directory.to_owned(), dockerfile };
+        self.unfetched(directory)?.check_context(&context)
+    }
+
+    fn unfetched(&self, directory: &Path) -> Result<Unfetched> {
+        match self {
+            Self::Checkout => Unfetched::in_checkout(directory),
+            Self::Sent(.., unfetched) => Ok(Unfetched::clone(unfetched)),
+            Self::Uploaded(upload) => Unfetched::in_files(&upload.top, &upload.top),
+        }
+    }
+
     fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Result<Lineage> {
         match self {
             Self::Checkout => {}
-            Self::Sent(_, lineage) => return Ok(lineage.clone()),
+            Self::Sent(_, lineage, _) => return Ok(lineage.clone()),
             Self::Uploaded(upload) => return Ok(upload.lineage.clone()),
         }
         let mut lineage = history(directory, "HEAD")?;

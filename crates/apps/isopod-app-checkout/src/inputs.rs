@@ -32,7 +32,7 @@ impl Inputs {
         let is_data =
             |path: &Path| written.iter().any(|it| it.starts_with(path) || path.starts_with(it));
         for service in project.services.values() {
-            self.add_build(service)?;
+            BuildContext::all_of(service).iter().try_for_each(|it| self.add_context(it))?;
 
             for (source, is_writable) in binds(service) {
                 if source.starts_with(&project.directory) && !is_writable && !is_data(&source) {
@@ -74,41 +74,13 @@ impl Inputs {
         self.add_tree(path, &|path, _| if is_private(path) { Step::Skip } else { Step::Take })
     }
 
-    fn add_build(&mut self, service: &Service) -> Result<()> {
-        let is_local =
-            |context: &&str| !is_remote_context(context) && !context.starts_with("service:");
-        let others = service.labels("build.additional_contexts");
-        for context in others.values().map(String::as_str).filter(is_local) {
-            self.add_context(context.as_ref(), None)?;
-        }
-
-        let Some(context) = service.text("build.context").filter(is_local).map(Path::new) else {
-            return Ok(());
-        };
-        let named = service.text("build.dockerfile").map(|file| join_path(context, file));
-        let usual = || {
-            ["Dockerfile", "dockerfile"]
-                .map(|it| context.join(it))
-                .into_iter()
-                .find(|it| it.is_file())
-        };
-        self.add_context(context, named.or_else(usual).as_deref())
-    }
-
     /// Adds a build context. The builder gets its Dockerfile and its rules even if those exclude them.
-    fn add_context(&mut self, context: &Path, dockerfile: Option<&Path>) -> Result<()> {
-        dockerfile.map_or(Ok(()), |file| self.add_file(file))?;
+    fn add_context(&mut self, context: &BuildContext) -> Result<()> {
+        context.dockerfile.iter().try_for_each(|file| self.add_file(file))?;
+        self.add_file(&context.rules_file())?;
 
-        let own_rules = dockerfile.map(|file| file.with_added_extension("dockerignore"));
-        let rules_file =
-            own_rules.filter(|it| it.is_file()).unwrap_or(context.join(".dockerignore"));
-        self.add_file(&rules_file)?;
-        let rules = match self.paths.contains_key(&rules_file) {
-            true => read_rules(&rules_file).with_context(|| rules_file.display().to_string())?,
-            false => IgnoreList::default(),
-        };
-
-        self.add_tree(context, &|_, name| match rules.excludes(name) {
+        let rules = context.rules()?;
+        self.add_tree(&context.directory, &|_, name| match rules.excludes(name) {
             false => Step::Take,
             true if rules.skips_all_below(name) => Step::Skip,
             true => Step::Enter,
@@ -148,6 +120,46 @@ impl Inputs {
     }
 }
 
+/// A directory from which an image is built.
+pub(crate) struct BuildContext {
+    pub(crate) directory: PathBuf,
+    pub(crate) dockerfile: Option<PathBuf>,
+}
+
+impl BuildContext {
+    /// Returns the local contexts of a service's build.
+    pub(crate) fn all_of(service: &Service) -> Vec<Self> {
+        let is_local =
+            |context: &&str| !is_remote_context(context) && !context.starts_with("service:");
+        let others = service.labels("build.additional_contexts");
+        let others = others.values().map(String::as_str).filter(is_local);
+        let mut all =
+            Vec::from_iter(others.map(|it| Self { directory: it.into(), dockerfile: None }));
+
+        if let Some(context) = service.text("build.context").filter(is_local).map(Path::new) {
+            let named = service.text("build.dockerfile").map(|file| join_path(context, file));
+            let usual = ["Dockerfile", "dockerfile"].map(|name| context.join(name));
+            let dockerfile = named.or_else(|| usual.into_iter().find(|it| it.is_file()));
+            all.push(Self { directory: context.to_owned(), dockerfile });
+        }
+        all
+    }
+
+    fn rules_file(&self) -> PathBuf {
+        let own = self.dockerfile.as_ref().map(|file| file.with_added_extension("dockerignore"));
+        own.filter(|it| it.is_file()).unwrap_or_else(|| self.directory.join(".dockerignore"))
+    }
+
+    /// Returns the rules that exclude files from it.
+    pub(crate) fn rules(&self) -> Result<IgnoreList> {
+        let file = self.rules_file();
+        if !examine(&file)?.is_some_and(|it| it.is_file()) {
+            return Ok(IgnoreList::default());
+        }
+        read_rules(&file).with_context(|| file.display().to_string())
+    }
+}
+
 /// The treatment of a path in a tree.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -183,7 +195,7 @@ pub(crate) fn written_paths(project: &Project) -> BTreeSet<PathBuf> {
 }
 
 /// Returns the sources of a service's bind mounts, and whether each is writable.
-fn binds(service: &Service) -> impl Iterator<Item = (PathBuf, bool)> {
+pub(crate) fn binds(service: &Service) -> impl Iterator<Item = (PathBuf, bool)> {
     service.items("volumes").iter().filter_map(|mount| {
         let is_bind = mount.get("type")?.as_str()? == "bind";
         let is_writable = mount.get("read_only").and_then(Node::as_bool) != Some(true);
@@ -192,7 +204,7 @@ fn binds(service: &Service) -> impl Iterator<Item = (PathBuf, bool)> {
 }
 
 /// Returns the files of the secrets and configs that a service or its build uses.
-fn granted_files(project: &Project, service: &Service) -> Vec<PathBuf> {
+pub(crate) fn granted_files(project: &Project, service: &Service) -> Vec<PathBuf> {
     let sections = [
         ("secrets", &project.secrets),
         ("build.secrets", &project.secrets),

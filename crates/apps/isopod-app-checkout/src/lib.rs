@@ -17,6 +17,7 @@ mod promotion;
 mod received;
 #[cfg(test)]
 mod tests;
+mod unfetched;
 
 pub use commit::{
     ANCESTORS_QUERY, COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_ancestors,
@@ -25,3 +26,4 @@ pub use commit::{
 pub use parcel::{Loaded, Parcel};
 pub use promotion::promoted_image;
 pub use received::Upload;
+pub use unfetched::Unfetched;

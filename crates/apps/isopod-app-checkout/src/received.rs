@@ -28,6 +28,7 @@ pub struct Upload {
     pub file_mounts: BTreeSet<PathBuf>,
     /// The images that take the place of builds.
     pub promotion: Option<Promotion>,
+    pub(crate) top: PathBuf,
     pub(crate) commit: Option<Commit>,
     pub(crate) lineage: Lineage,
 }
@@ -50,6 +51,7 @@ impl Upload {
             tracked_mounts: paths(&origin.tracked_mounts),
             file_mounts: paths(&origin.file_mounts),
             promotion: terms.promotion.clone(),
+            top: top.to_owned(),
             commit: origin.commit.clone(),
             lineage: Lineage {
                 root: origin.commit.as_ref().map(|it| it.root.clone()).unwrap_or_default(),

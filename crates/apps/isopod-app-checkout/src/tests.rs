@@ -6,7 +6,7 @@ use std::process::Command;
 use isopod_app_api::upload::{Entry, Manifest};
 use isopod_compose_files::{ProjectLookup, Shell};
 
-use crate::{Loaded, Parcel};
+use crate::{Lineage, Loaded, Parcel, Provenance, Unfetched};
 
 /// Runs a script in a new repository `shop`, and returns the directory above that.
 fn checkout(script: &str) -> tempfile::TempDir {
@@ -169,5 +169,40 @@ fn a_repository_that_git_refuses_is_no_folder_without_one() {
     for damage in ["echo '[' >>.git/config", "echo torn >.git/index"] {
         let error = commit_of(&format!("commit; {damage}")).unwrap_err();
         assert!(format!("{error:#}").contains("Git cannot read the repository"), "{error:#}");
+    }
+}
+
+#[test]
+fn a_pointer_or_an_empty_submodule_is_refused_where_the_project_uses_it() {
+    let files = r#"mkdir -p web/theme site notes && touch web/Dockerfile
+        echo 'version https://git-lfs.github.com/spec/v1' | tee web/logo site/film >notes/plan
+        printf '[submodule "a"]\n\tpath = web/theme\n' >.gitmodules
+        ln -s site public
+        commit; git update-index --add --cacheinfo 160000,$(git rev-parse HEAD),web/theme"#;
+    for (service, ignored, expected) in [
+        ("build: web", "", "web/logo is a Git LFS pointer"),
+        ("build: web", "logo", "web/theme is a submodule"),
+        ("build: web", "logo\ntheme", ""),
+        ("build: web/theme/docs", "", "web/theme is a submodule"),
+        ("image: a, volumes: ['./site:/site']", "", "site/film is a Git LFS pointer"),
+        ("image: a, volumes: ['./public:/site:ro']", "", "site/film is a Git LFS pointer"),
+        ("image: a, configs: [plan]", "", "notes/plan is a Git LFS pointer"),
+        ("image: a, volumes: ['/:/host:ro']", "", ""),
+    ] {
+        let compose =
+            format!("services: {{web: {{{service}}}}}\nconfigs: {{plan: {{file: notes/plan}}}}");
+        let home = checkout(files);
+        let top = home.path().join("shop");
+        std::fs::write(top.join("compose.yaml"), compose).unwrap();
+        std::fs::write(top.join("web/.dockerignore"), ignored).unwrap();
+        let project = Loaded::new(&lookup(&top), &[]).unwrap().project;
+
+        let sent = Unfetched::in_files(&top, &top).unwrap().into();
+        for provenance in [Provenance::Checkout, Provenance::Sent(None, Lineage::default(), sent)] {
+            let refusal = provenance.check_fetched(&project, true).err();
+            let text = refusal.map(|error| error.to_string()).unwrap_or_default();
+            assert!(text.starts_with(expected), "{service}: {text}");
+            assert_eq!(text.is_empty(), expected.is_empty(), "{service}: {text}");
+        }
     }
 }

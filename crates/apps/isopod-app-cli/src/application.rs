@@ -12,7 +12,7 @@ use isopod_client::api::apps::{
     self, Application, Commit, Inventory, Lock, Lookup, Loss, Operation, Options, Place, Submission,
 };
 use isopod_compose::{Node, Service};
-use isopod_compose_executor::{Model, containers, data, routes};
+use isopod_compose_executor::{Labeled, Model, containers, data, routes};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
 
@@ -79,7 +79,7 @@ pub(super) async fn is_guarded(session: &Session, name: &str) -> Result<bool> {
 }
 
 /// Fails if this client may not start `services` of a server's application: its data is half replaced,
-/// or one of them has data and is in no release. `advice` ends that message. Returns the record.
+/// or the files here would decide what runs on it. `advice` ends that message. Returns the record.
 pub(super) async fn check_startable(
     session: &Session,
     name: &str,
@@ -92,18 +92,32 @@ pub(super) async fn check_startable(
     ensure_success(site.backend.change(request, &mut |_| {}).await?)?;
 
     let record = current_record(session, name).await?.unwrap_or_default();
-    if let Some(current) = record.current_release() {
-        // A renamed database would start beside its predecessor, on the same data.
-        for service in services {
-            ensure!(
-                current.services.contains_key(&service.name) || service.items("volumes").is_empty(),
-                "release {} has no service {}: {advice}",
-                current.number,
-                service.name
-            );
+    let existing = containers(&session.client, name).await?;
+    for service in services {
+        let exists = existing.iter().any(|it| it.service() == service.name);
+        let Some(current) = record.current_release() else {
+            // Those of a first release that has failed have passed the review.
+            ensure!(exists, "{name} is down, and only a release starts {}: use `up`", service.name);
+            continue;
+        };
+        if !has_mounts(service) {
+            continue;
         }
+        // A renamed database would start beside its predecessor, on the same data.
+        ensure!(
+            current.services.contains_key(&service.name),
+            "release {} has no service {}: {advice}",
+            current.number,
+            service.name
+        );
+        ensure!(exists, "{} is down, and only a release starts it: {advice}", service.name);
     }
     Ok(record)
+}
+
+/// Reports whether a service may have data.
+pub(super) fn has_mounts(service: &Service) -> bool {
+    ["volumes", "volumes_from"].into_iter().any(|field| !service.items(field).is_empty())
 }
 
 /// Returns the place of an application, or `None` if the engine keeps no records.

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_checkout::Unfetched;
 use isopod_base::{Digest, user_places};
 use isopod_compose::{FILE_NAMES, Project};
 use isopod_compose_executor::git::{GitSource, Repository};
@@ -18,7 +19,7 @@ use isopod_docker_cli::args::{Flag, Parsed, boolean, reparse, spell, typed};
 use isopod_docker_cli::session::Session;
 
 use super::console::{Console, warn};
-use super::pushed::{read_commit, warn_about_missing_objects};
+use super::pushed::read_commit;
 use super::up;
 
 /// The directory of the checkouts, below the user's data directory.
@@ -156,14 +157,16 @@ impl Checkout {
         files: &Path,
         commit: &str,
     ) -> Result<i32> {
-        warn_about_missing_objects(files);
         let flags = self.point_at(files, up::UP.flags, flags)?;
         let flags = up::as_deployment(&flags)?;
-        let commit = read_commit(&self.home.join("repository.git"), commit)?;
+        let repository = self.home.join("repository.git");
+        let unfetched = Unfetched::in_commit(&repository, commit, files)?;
+        let commit = read_commit(&repository, commit)?;
         let sent = up::Sent {
             tree: files,
             commit: Some(&commit),
             ancestors: &[],
+            unfetched: &unfetched,
             checked_variables: None,
         };
         up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await

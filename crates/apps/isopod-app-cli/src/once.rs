@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use isopod_app_cluster::{Exec, Overrides, run_one_off};
 use isopod_app_commands::flags::{CLUSTER, IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT};
 use isopod_base::id;
-use isopod_client::api::apps::Lookup;
+use isopod_client::api::apps::{Lookup, Place};
 use isopod_compose::{Project, Service, UpOptions, labels, ordered, split_command};
 use isopod_compose_executor::{
     ContainerSpec, container_spec, create_container, ensure_images, plan_up, read_env_files,
@@ -83,12 +83,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Ok(loaded) => loaded,
         Err(error) => {
             let found = cluster::find_without_file(&session, &flags, error).await?;
-            return run_on_cluster(&flags, &found).await;
+            return run_on_cluster(&session, &flags, &found).await;
         }
     };
     let service = project.services.get(name).with_context(|| format!("no such service: {name}"))?;
     if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
-        return run_on_cluster(&flags, &found).await;
+        return run_on_cluster(&session, &flags, &found).await;
     }
 
     let mut console = Console::new(&flags);
@@ -132,6 +132,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let interactive = spec.request.config.attach_stdin;
     let own_volumes = spec.own_volumes();
     create_container(&executor, service, &container, spec).await?;
+    crate::site::note_action(&session, &flags, "run", &project.name, Place::Engine).await;
     if flags.on("detach") {
         start_container(&executor, &container).await?;
         writeln!(stdout(), "{container}").context("write to standard output")?;
@@ -165,11 +166,16 @@ async fn check_on_server(
     name: &str,
     options: &UpOptions,
 ) -> Result<()> {
-    let mut dependencies = ordered(project, &options.services, options.no_deps);
-    dependencies.retain(|service| service.name != name);
+    // Beside a release, a tool may use the data. Without one, nothing shows that these files fit that.
+    let record = application::current_record(session, &project.name).await?;
+    let is_down = record.is_none_or(|it| it.current.is_none());
+    let mut started = ordered(project, &options.services, options.no_deps);
+    started.retain(|service| match service.name == name {
+        true => is_down && application::has_mounts(service),
+        false => service.scale() > 0,
+    });
     let advice = "deploy it first, or add --no-deps";
-    let record =
-        application::check_startable(session, &project.name, &dependencies, advice).await?;
+    let record = application::check_startable(session, &project.name, &started, advice).await?;
 
     let Some(current) = record.current_release() else { return Ok(()) };
     for service in current.services.keys() {
@@ -253,7 +259,7 @@ async fn released_images(
 }
 
 /// Runs the command in a new pod of the service's deployed release.
-async fn run_on_cluster(flags: &Parsed, found: &ClusterProject) -> Result<i32> {
+async fn run_on_cluster(session: &Session, flags: &Parsed, found: &ClusterProject) -> Result<i32> {
     const UNSUPPORTED: [&str; 14] = [
         "build",
         "cap-add",
@@ -281,6 +287,8 @@ async fn run_on_cluster(flags: &Parsed, found: &ClusterProject) -> Result<i32> {
         working_directory: flags.get("workdir"),
         environment: variables(&found.project, flags)?.into_iter().collect(),
     };
+    crate::site::note_action(session, flags, "run", &found.project.name, found.deployed.place())
+        .await;
     cluster::run(run_one_off(&found.deployed, exec, &overrides)).await
 }
 

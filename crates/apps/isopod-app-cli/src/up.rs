@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::Change;
-use isopod_app_checkout::{Lineage, Provenance, Upload};
+use isopod_app_checkout::{Lineage, Provenance, Unfetched, Upload};
 use isopod_app_cluster::{Address, UpRequest};
 use isopod_app_commands::flags::{
     ACCEPT, BACKUP, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN,
@@ -247,6 +247,7 @@ pub(super) struct Sent<'a> {
     pub(super) commit: Option<&'a Commit>,
     /// As in [`Lineage`]. Only a Git push has them.
     pub(super) ancestors: &'a [String],
+    pub(super) unfetched: &'a Unfetched,
     /// The variables with which a limited key's project was checked. With others it might do what
     /// the key may not.
     pub(super) checked_variables: Option<&'a StoredVariables>,
@@ -291,7 +292,7 @@ impl<'a> Origin<'a> {
             Self::Checkout => Provenance::Checkout,
             Self::Sent(sent) => {
                 let lineage = Lineage { ancestors: sent.ancestors.to_vec(), ..Lineage::default() };
-                Provenance::Sent(sent.commit.cloned(), lineage)
+                Provenance::Sent(sent.commit.cloned(), lineage, sent.unfetched.clone().into())
             }
             Self::Uploaded(uploaded) => Provenance::Uploaded(uploaded.upload.clone().into()),
         }
@@ -339,7 +340,9 @@ pub(super) async fn deploy(
     let may_be_manifests = origin.upload().is_none() && origin.checked_variables().is_none();
     if may_be_manifests && !isopod_app_cluster::names_project(&flags) {
         cluster::refuse_for_manifests(&flags, UP.flags)?;
-        return cluster::run(isopod_app_cluster::apply_manifests(&address, &flags)).await;
+        let provenance = origin.provenance();
+        return cluster::run(isopod_app_cluster::apply_manifests(&address, &flags, &provenance))
+            .await;
     }
 
     cluster::refuse_others(&flags, UP.flags)?;
@@ -402,6 +405,7 @@ async fn run(
     origin: Origin<'_>,
 ) -> Result<i32> {
     let checkout = origin.sent().map(|it| it.tree);
+    let provenance = origin.provenance();
 
     let mut files = origin.read_files(&flags);
     // Only a release is reviewed. An engine that does not answer is reported once the files have loaded.
@@ -453,6 +457,9 @@ async fn run(
     let is_guarded = is_guarded?;
     // A generator that has failed leaves such a file, and `--remove-orphans` would remove everything.
     ensure!(!read.found.project.services.is_empty(), "no service selected");
+    if is_from_laptop || is_guarded || !matches!(origin, Origin::Checkout) {
+        provenance.check_fetched(&read.found.project, !flags.on("no-build"))?;
+    }
     if let Some(checked) = origin.checked_variables() {
         ensure_same_variables(&read.found.project.name, checked, &read.source.stored)?;
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_checkout::Provenance;
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_kube_client::{Client, Discovery, Object, Patch, Query, Resource};
@@ -62,9 +63,14 @@ fn folder(flags: &Parsed) -> Result<Folder> {
 }
 
 /// Builds the images of a folder of manifests, applies it, and waits for its workloads.
-pub async fn apply_manifests(address: &Address, flags: &Parsed) -> Result<()> {
+pub async fn apply_manifests(
+    address: &Address,
+    flags: &Parsed,
+    provenance: &Provenance,
+) -> Result<()> {
     let mut folder = folder(flags)?;
     let builds = if flags.on("no-build") { Vec::new() } else { images::plan(&folder) };
+    builds.iter().try_for_each(|build| provenance.check_context_fetched(&build.context))?;
     if flags.on("dry-run") {
         for build in &builds {
             writeln!(stdout(), "build {} from {}", build.image, build.context.display())?;

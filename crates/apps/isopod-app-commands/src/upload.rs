@@ -52,6 +52,9 @@ impl Shipment {
         let lookup = lookup_with_last_files(site.flags, app, selection)?;
         let loaded = load(site, &lookup, &passwords.unwrap_or_default()).await?;
 
+        // The server cannot tell an empty submodule from any other directory.
+        let builds = !terms.no_build && terms.promotion.is_none();
+        isopod_app_checkout::Provenance::Checkout.check_fetched(&loaded.project, builds)?;
         let parcel = Parcel::of(&loaded)?;
         let terms = Up {
             source: parcel.source.clone(),

@@ -93,6 +93,8 @@ pub struct Proposal {
     pub unsent: BTreeSet<String>,
     /// The ports that it publishes on every address, and that should be private, with their services.
     pub exposed_ports: BTreeMap<String, String>,
+    /// The services that start with an installer, and that anybody can reach.
+    pub installers: BTreeSet<String>,
     /// The mounts to which several replicas of a database server write.
     pub contested: Vec<Mount>,
 }
@@ -146,6 +148,7 @@ pub fn release(
     losses.extend(older_commit(application, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| open_port(port, service)));
+    losses.extend(unclaimed_installers(application, proposal));
 
     if let Some(takeover) = other_project(application, proposal) {
         // These would only repeat that the projects differ.
@@ -289,6 +292,25 @@ fn hidden_files<'a>(
             new.target.display()
         );
         Loss::new(LossClass::Abandon, &new.source, text)
+    })
+}
+
+/// Finds the new services without data whose first visitor would become their administrator. Scanners
+/// find a new site within minutes, by the public log of its certificate.
+fn unclaimed_installers<'a>(
+    application: &'a Application,
+    proposal: &'a Proposal,
+) -> impl Iterator<Item = Loss> + 'a {
+    let is_fresh = |service: &&String| {
+        application.current_release().is_none_or(|it| !it.services.contains_key(*service))
+            && !proposal.mounts.iter().any(|mount| mount.service == **service && mount.has_data)
+    };
+    proposal.installers.iter().filter(is_fresh).map(|service| {
+        let text = format!(
+            "{service} starts with an installer, with which any visitor can become its administrator: \
+             put `allow: YOUR-ADDRESS` into its x-isopod, or its port on 127.0.0.1, until you have run that"
+        );
+        Loss::new(LossClass::Expose, &format!("{service}-installer"), text)
     })
 }
 
@@ -554,7 +576,13 @@ mod tests {
 
     #[test]
     fn ordinary_work_asks_nothing() {
-        let edits: [Edit; 14] = [
+        let edits: [Edit; 16] = [
+            // An installer that has had its question, and one on data that exists.
+            |_, _, new| new.installers = set(&["web"]),
+            |_, _, new| {
+                new.installers = set(&["blog"]);
+                new.mounts.push(mount("blog", "posts"));
+            },
             |_, _, _| {},
             |_, _, new| new.inputs.checkout = "/home/colleague".into(),
             |_, _, new| new.inputs.untracked.extend([(".env".into(), "KEY=new".into())]),
@@ -606,7 +634,8 @@ mod tests {
 
     #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 20] = [
+        let cases: [(Edit, &str); 21] = [
+            (|_, _, new| new.installers = set(&["blog"]), "expose:blog-installer"),
             (
                 |_, present, _| {
                     present.unmounted.extend([("web-1".into(), ["/a.db".into()].into())])

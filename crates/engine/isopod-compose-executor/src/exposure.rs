@@ -1,11 +1,16 @@
 //! Published ports that a server should keep private: a database's, and those that pass a route's guard.
 //!
 //! `5432:5432` is for the tools on a developer's laptop. An address in the file is a decision.
+//! The installer of a new site should be private too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use isopod_client::api::apps::Source;
 use isopod_compose::{Kind, Node, Project, Service};
+
+use crate::error::Result;
+use crate::routes;
 
 /// The images of servers that hold data, by the last part of their repositories.
 const DATA_IMAGES: [&str; 16] = [
@@ -29,6 +34,29 @@ const DATA_IMAGES: [&str; 16] = [
 /// The ports of SQL Server, MySQL, PostgreSQL, AMQP, Redis, Elasticsearch, Memcached and MongoDB. They
 /// tell such a server in an image that the project has built.
 const DATA_PORTS: [&str; 8] = ["1433", "3306", "5432", "5672", "6379", "9200", "11211", "27017"];
+/// The images of programs whose first visitor creates the administrator, named likewise.
+const INSTALLER_IMAGES: [&str; 20] = [
+    "drupal",
+    "forgejo",
+    "freshrss",
+    "ghost",
+    "gitea",
+    "home-assistant",
+    "immich-server",
+    "jellyfin",
+    "joomla",
+    "matomo",
+    "mediawiki",
+    "metabase",
+    "n8n",
+    "nextcloud",
+    "nocodb",
+    "open-webui",
+    "portainer-ce",
+    "prestashop",
+    "uptime-kuma",
+    "wordpress",
+];
 /// The keys of `x-isopod` that keep visitors out.
 const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 
@@ -82,8 +110,45 @@ pub(crate) fn keep_on_loopback(project: &mut Project, open_ports: &BTreeSet<Stri
 /// Reports whether an image is that of a server which holds data.
 #[must_use]
 pub fn is_data_image(image: &str) -> bool {
+    is_one_of(image, &DATA_IMAGES)
+}
+
+/// Returns the services that start with an installer, and that anybody can reach.
+pub fn open_installers(project: &Project) -> Result<BTreeSet<String>> {
+    let mut installers = BTreeSet::new();
+    for service in project.services.values().filter(|service| service.scale() > 0) {
+        let Some(image) = service.text("image").filter(|it| is_one_of(it, &INSTALLER_IMAGES))
+        else {
+            continue;
+        };
+        // PHP-FPM is served by another service.
+        let is_front = |other: &&Service| other.name == service.name || image.contains("fpm");
+        for front in project.services.values().filter(is_front) {
+            installers.extend(is_open(front)?.then(|| service.name.clone()));
+        }
+    }
+    Ok(installers)
+}
+
+/// Reports whether a service has a route without a guard, or a port beyond the loopback address.
+fn is_open(service: &Service) -> Result<bool> {
+    let is_barrier = |(key, value): (&String, &String)| {
+        (GUARDS.contains(&&**key) || key == "redirect_to") && value != "off"
+    };
+    let has_open_route = routes::of(service)?.iter().any(|it| !it.values.iter().any(is_barrier));
+
+    let is_public = |port: &Node| {
+        let address = port.get("host_ip").and_then(Node::as_str).unwrap_or_default();
+        !address.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+    };
+    Ok(has_open_route
+        || service.items("ports").iter().any(is_public)
+        || service.text("network_mode") == Some("host"))
+}
+
+fn is_one_of(image: &str, names: &[&str]) -> bool {
     let name = image.rsplit('/').next().and_then(|it| it.split([':', '@']).next());
-    name.is_some_and(|name| DATA_IMAGES.contains(&name))
+    name.is_some_and(|name| names.contains(&name))
 }
 
 fn is_private(service: &Service) -> bool {
@@ -118,5 +183,52 @@ fn number(port: &Node, field: &str) -> Option<String> {
     match &node.kind {
         Kind::Int(number) => Some(number.to_string()),
         _ => node.as_str().filter(|it| !it.is_empty()).map(str::to_owned),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ProjectLookup, find_project};
+
+    #[test]
+    fn an_installer_is_open_unless_each_way_in_is_guarded() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("compose.yaml");
+        for (blog, expected) in [
+            ("image: wordpress:6, x-isopod: {domain: a.test}", true),
+            (
+                "image: wordpress, x-isopod: {domain: a.test, allow: 10.0.0.1, redirect_from: b.test}",
+                false,
+            ),
+            (
+                "image: ghost, x-isopod: {domain: a.test, routes: {b: {path: /b, allow: 10.0.0.1}}}",
+                true,
+            ),
+            (
+                "image: ghost, x-isopod: {domain: a.test, allow: 10.0.0.1, routes: {b: {path: /b, allow: 'off'}}}",
+                true,
+            ),
+            ("image: gitea/gitea, ports: ['80:80']", true),
+            ("image: gitea/gitea, ports: ['127.0.0.1:80:80']", false),
+            ("image: wordpress:fpm", true),
+            ("image: metabase/metabase", false),
+            ("image: own, ports: ['80:80']", false),
+        ] {
+            let text = format!(
+                "name: a\nservices: {{blog: {{{blog}}}, web: {{image: nginx, ports: ['81:80']}}}}"
+            );
+            std::fs::write(&file, text).expect("a file");
+            let lookup = ProjectLookup {
+                files: vec![file.display().to_string()],
+                ..ProjectLookup::default()
+            };
+            let project = find_project(&lookup).expect("a project").project;
+            assert_eq!(
+                open_installers(&project).expect("routes").contains("blog"),
+                expected,
+                "{blog}"
+            );
+        }
     }
 }

@@ -158,6 +158,11 @@ fn a_careless_team_harms_no_engine_without_consent() {
 }
 
 #[test]
+fn an_engine_starts_no_pointer_no_open_installer_and_nothing_that_is_down() {
+    run_with("defaults", &[("RUNTIME", "engine")]);
+}
+
+#[test]
 fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
     run("checkpoints");
 }
@@ -314,6 +319,11 @@ mod long {
     #[test]
     fn a_bad_release_is_found_in_the_timeline_and_the_logs() {
         super::run("timeline");
+    }
+
+    #[test]
+    fn a_cluster_starts_no_pointer_no_open_installer_and_nothing_that_is_down() {
+        super::run_with("defaults", &[("RUNTIME", "cluster")]);
     }
 
     /// Each host plays a few, so that it ends within a script's time.

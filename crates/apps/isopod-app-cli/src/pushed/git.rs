@@ -22,7 +22,7 @@ use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
 use super::settings::{self, Settings, USUAL_BRANCHES};
-use super::{deploy, keys, preview, previews, read_commit, share, warn_about_missing_objects};
+use super::{deploy, keys, preview, previews, read_commit, share};
 use crate::console::warn;
 
 /// The time for Git to move a branch after its hook has accepted the push.
@@ -311,6 +311,5 @@ fn export(commit: &str) -> Result<Version> {
     let status = child.wait()?;
     let version = version?;
     ensure!(status.success(), "git cannot export {commit}");
-    warn_about_missing_objects(&version.directory());
     Ok(version)
 }

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_checkout::Unfetched;
 use isopod_app_commands::flags::lookup;
 use isopod_app_source::{Deployment, Source, Sources, Version};
 use isopod_client::api::apps::{
@@ -30,7 +31,7 @@ use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 
-pub(super) use self::commit::{read_commit, warn_about_missing_objects};
+pub(super) use self::commit::read_commit;
 pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
 pub(super) use self::preview::compose_files as preview_files;
@@ -271,7 +272,9 @@ async fn release(
     let Entered { flags, checked_variables } = enter(session, source, deployment, tree).await?;
     let flags = up::as_deployment(&flags)?;
     let commit = deployment.commit.as_ref();
-    let sent = up::Sent { tree, commit, ancestors, checked_variables: checked_variables.as_ref() };
+    let unfetched = &Unfetched::in_files(&source.version(&deployment.version), tree)?;
+    let checked_variables = checked_variables.as_ref();
+    let sent = up::Sent { tree, commit, ancestors, unfetched, checked_variables };
     up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await
 }
 

@@ -10,6 +10,7 @@ use isopod_app_service::{Error as Refusal, compare_inputs, consent, prevailing_s
 use isopod_client::api::apps::Source;
 use isopod_compose_executor::{exposure, load_source};
 use isopod_kube_client::{Client, Object, Query};
+use isopod_kube_workload::object_name;
 use isopod_transaction::review::{self, Mount, Present, Proposal};
 
 use super::data::{self, Mounts};
@@ -24,6 +25,8 @@ pub(crate) struct Review {
     application: Application,
     /// The data of the application while it is down.
     idle_sources: BTreeSet<String>,
+    /// The open installers, which are judged once the mounts are known.
+    installers: BTreeSet<String>,
     present: Present,
     proposal: Proposal,
     accepted: BTreeSet<String>,
@@ -36,6 +39,7 @@ impl Review {
         request: &UpRequest,
         Loaded { project, source, .. }: &mut Loaded,
     ) -> Result<Self> {
+        request.provenance.check_fetched(project, request.builds)?;
         let query = request.address.query(&project.name);
         let history = History::read(client, &query).await?;
         let (application, idle_sources) = with_remains(client, &project.name, &history).await?;
@@ -59,8 +63,15 @@ impl Review {
         proposal.exposed_ports = exposure::exposed_ports(project);
         (present.inputs, proposal.inputs) = compare_inputs(old.as_ref(), source)?;
 
+        // A release has its services under the names of their objects.
+        let mut installers = exposure::open_installers(project)?;
+        let current = application.current_release();
+        installers
+            .retain(|name| current.is_none_or(|it| !it.services.contains_key(&object_name(name))));
+
         let accepted = request.accepted.clone();
-        let mut review = Self { application, idle_sources, present, proposal, accepted };
+        let mut review =
+            Self { application, idle_sources, installers, present, proposal, accepted };
         review.settle()?;
         Ok(review)
     }
@@ -108,6 +119,7 @@ impl Review {
         self.proposal.sources = sources;
         self.proposal.contested = contested;
         self.proposal.unsent = unsent;
+        self.proposal.installers = std::mem::take(&mut self.installers);
         self.settle()
     }
 

@@ -18,7 +18,7 @@ use isopod_transaction::review::{self, Mount, Present, Proposal, Removal};
 
 use crate::fake::{Fake, model_of};
 use crate::histories::Random;
-use crate::shop::{now, proposal_of};
+use crate::shop::{now, proposal_for};
 
 const COMMANDS: u32 = 12;
 /// A volume of the project, another, one with a fixed name, and a path of the host.
@@ -293,7 +293,7 @@ impl Server {
         });
         let mut record = Application { was_sent: true, inventory, ..fake.record.clone() };
         let findings = now(assess(&mut fake, &mut record)).unwrap();
-        let mut proposal = proposal_of(source);
+        let mut proposal = proposal_for(project, source);
         proposal.release.commit = Some(commit);
         now(fake.transact(record, &findings, proposal)).unwrap().unwrap().message().unwrap();
 

@@ -9,6 +9,7 @@ use isopod_app_service::{
     Conclusion, Deployment, Error, Proposal, Requester, RollbackRequest, Runtime, Store, assess,
     begin, finish, plan_rollback, plan_variables, recover,
 };
+use isopod_compose::Project;
 use isopod_compose_executor::load_source;
 use isopod_transaction::baseline::Findings;
 
@@ -162,7 +163,14 @@ impl Fake {
 }
 
 pub(crate) fn proposal_of(source: Source) -> Proposal<Model, <Fake as Store>::Work> {
-    let project = load_source(&source).unwrap();
+    proposal_for(load_source(&source).unwrap(), source)
+}
+
+/// Like [`proposal_of`], for a source that is loaded already.
+pub(crate) fn proposal_for(
+    project: Project,
+    source: Source,
+) -> Proposal<Model, <Fake as Store>::Work> {
     let mut proposal = propose(model_of(&project), project.services.keys().cloned().collect());
     let services = proposal.applied.clone();
     proposal.deployments.push(Deployment { project, source: Some(source), services });

@@ -87,6 +87,7 @@ impl Worker<'_> {
             sources,
             unsent: submission.unsent.iter().map(|path| path.display().to_string()).collect(),
             exposed_ports: exposure::exposed_ports(&project),
+            installers: exposure::open_installers(&project)?,
         };
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)
     }

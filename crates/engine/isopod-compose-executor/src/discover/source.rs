@@ -67,10 +67,12 @@ pub fn load_source(source: &Source) -> Result<Project> {
 
     let mut skip = Skip::default();
     let (mut project, _) = load_partly(&files, &options, skip)?;
-    skip.env_files = true;
-    let (without_files, _) = load_partly(&files, &options, skip)?;
+    if !source.stored.is_empty() {
+        skip.env_files = true;
+        let (without_files, _) = load_partly(&files, &options, skip)?;
+        stored::complete(&mut project, &without_files, &source.stored);
+    }
 
-    stored::complete(&mut project, &without_files, &source.stored);
     relocate(&mut project, &source.data);
     if let Some(open_ports) = &source.open_ports {
         keep_on_loopback(&mut project, open_ports);

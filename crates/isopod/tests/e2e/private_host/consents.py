@@ -248,9 +248,20 @@ volumes: {{rows: {{}}, other: {{}}}}
         assert is_deleted or not volumes or old.revision.storage not in ("rows", "other"), consents
         seen["delete"] += is_deleted
         self.states[name] = replace(old, is_running=False, rows=frozenset() if is_deleted else old.rows)
+        # A server forgets an application of which nothing is left.
+        if self.states[name].rows:
+            self.start_by_hand(name)
         if self.random.random() < 0.5:
             self.up(name, may_decline=False)
         return self.may_undo(name, entry_in(output), old, "down")
+
+    def start_by_hand(self, name: str) -> None:
+        """Asserts that no command of Compose starts any checkout's database in an application that is down."""
+        up = self.draw()
+        service = self.repositories[up.repository][up.commit].service
+        words = self.random.choice([["scale", f"{service}=1"], ["start"], ["restart"], ["create"]])
+        run(*REMOTE, "compose", "-p", name, *words, cwd=self.check_out(up))
+        assert not must("isopod", "ps", "-aq", f"--filter=label=com.docker.compose.project={name}"), words
 
     def restore(self, name: str) -> None:
         saved = self.states[name]
