@@ -81,6 +81,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-app-api",
             "isopod-app-checkout",
             "isopod-app-client",
+            "isopod-app-init",
             "isopod-client",
             "isopod-compose-executor",
             "isopod-compose-files",

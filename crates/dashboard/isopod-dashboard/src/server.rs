@@ -123,6 +123,9 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
         "preview" if method == Method::POST => {
             Ok(reply::json(&deploy::preview(&dashboard, read_json(request).await?).await?))
         }
+        "template" if method == Method::POST => {
+            Ok(reply::json(&deploy::template::load(&dashboard, read_json(request).await?).await?))
+        }
         "deploy" if method == Method::POST => {
             let draft = read_json(request).await?;
             let jobs = dashboard.jobs.clone();

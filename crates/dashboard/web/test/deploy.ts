@@ -79,7 +79,43 @@ async function downloaded(name: string): Promise<string> {
   return readFile(await download.path(), "utf8");
 }
 
+const AGENT = `services:
+  agent:
+    image: shop/web:1.4
+    stop_signal: SIGKILL
+    command: sleep 99999
+    environment: ["KEY=$SERVICE_PASSWORD_KEY", "LICENCE=\${LICENCE:?}", "MODE=\${MODE:-quiet}"]
+    volumes: ["/run/catalog:/catalog:ro"]
+`;
+
 export function deployTests(): void {
+  scenario("a template shows its access to the host before it runs", "deploy", async () => {
+    await mkdir("/run/catalog");
+    await writeFile("/run/catalog/agent.yaml", AGENT);
+    await type("Name", "watch");
+    await page.getByRole("combobox", { name: "Source" }).selectOption("template");
+    await type("Catalogue", "/run/catalog");
+    await type("Template", "agnet");
+    await press("Load the template");
+    await see("did you mean agent?", page.getByRole("alert"));
+
+    await type("Template", "agent");
+    await press("Load the template");
+    await type("LICENCE", "mine");
+    await press("Check and preview");
+    await see("agent: reads /run/catalog", card("Review").getByRole("alert"));
+    await shoot("template");
+    assert.equal(await isopod("ps", "--all", "--quiet", "--filter", "name=watch"), "");
+    await deploy("watch");
+
+    const shown = await page.locator("details pre").textContent();
+    const values = await isopod("exec", "watch-agent-1", "sh", "-c", "echo $KEY $LICENCE $MODE");
+    assert.equal(`SERVICE_PASSWORD_KEY=${values}`, `${shown} mine quiet`);
+    await press("Load the template");
+    await see("watch exists already", page.getByRole("alert"));
+    await isopod("down", "-p", "watch", "--accept=stop");
+  });
+
   if (!process.env.DASHBOARD_LONG) return;
   scenario("a compose file is deployed, and kept from a crash", "deploy", async () => {
     await type("Name", "notes");

@@ -3,6 +3,7 @@
 
 mod namesakes;
 mod record;
+pub(crate) mod template;
 mod upload;
 
 use std::fs;

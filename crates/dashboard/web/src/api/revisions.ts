@@ -41,9 +41,37 @@ export interface Preview {
   plan: Plan | string;
 }
 
+/** A template of Coolify or Dokploy, as a compose file. */
+export interface Template {
+  text: string;
+  hostAccess: string[];
+  notes: string[];
+  secrets: Record<string, string>;
+  /** The variables that only the user can supply, and their values so far. */
+  required: string[];
+  answers: Record<string, string>;
+}
+
 export const applications = poll("applications", 5000, (signal) =>
   request<Application[]>("applications", { signal }),
 );
+
+export async function loadTemplate(
+  name: string,
+  { template, catalog, domain }: { template: string; catalog: string; domain: string },
+): Promise<Template> {
+  const body = { name, template, catalogs: catalog ? [catalog] : [], domain: domain || null };
+  return { ...(await request<Template>("template", { method: "POST", body })), answers: {} };
+}
+
+/** Stores a template's variables, without which a dry run cannot read its file. */
+export async function storeVariables(name: string, { secrets, answers }: Template): Promise<void> {
+  const passwords = { values: secrets, password: true, keep_passwords: true };
+  for (const terms of [passwords, { values: answers }]) {
+    const change = { set_variables: { ...terms, no_release: true } };
+    if (Object.keys(terms.values).length) await submit({ project: { name }, change });
+  }
+}
 
 export async function preview(draft: Draft, isNew: boolean): Promise<Preview> {
   type Answer = { draft: Draft; plan: string; terms: Up | null };

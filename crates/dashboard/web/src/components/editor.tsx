@@ -1,5 +1,7 @@
 // A text editor, and the difference between two texts.
 
+import type { ComponentChildren } from "preact";
+
 /** The unchanged lines that are shown around a change. */
 const CONTEXT_LINES = 3;
 /** Beyond this many pairs of changed lines, the whole span is shown as replaced. */
@@ -74,4 +76,13 @@ export function Diff({ before, after }: { before: string; after: string }) {
     return isShown(index - 1) && <span key={index}>⋯</span>;
   };
   return <div class="changes diff">{lines.map(draw)}</div>;
+}
+
+export function Field({ label, children }: { label: string; children: ComponentChildren }) {
+  return (
+    <div class="stacked">
+      <span aria-hidden="true">{label}</span>
+      {children}
+    </div>
+  );
 }

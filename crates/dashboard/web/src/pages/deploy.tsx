@@ -1,6 +1,5 @@
-// Deploys a compose file or manifests from an editor or from Git.
+// Deploys a compose file or manifests from an editor, from Git or from a template.
 
-import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { useEngineApplications } from "../api/applications";
 import { type Live, refresh, useLive } from "../api/live";
@@ -14,10 +13,12 @@ import {
   type Preview,
   preview,
   type Revision,
+  storeVariables,
+  type Template,
 } from "../api/revisions";
 import { composeFiles } from "../api/site";
 import { begin } from "../components/dialog";
-import { Diff, Editor } from "../components/editor";
+import { Diff, Editor, Field } from "../components/editor";
 import { Card, Page } from "../components/layout";
 import { Empty, Loaded, Notice } from "../components/states";
 import { Status } from "../components/status";
@@ -29,6 +30,12 @@ import { href } from "../router";
 import { Activity, reveal, Steps } from "./application/activity";
 import { applicationHealth } from "./application/condition";
 import { applicationHref } from "./application/list";
+import { HostAccess, TemplateChoice, TemplateDetails } from "./template";
+
+/** A draft in the form. `template` is null until the chosen one is loaded, and absent for other sources. */
+interface Form extends Draft {
+  template?: Template | null;
+}
 
 const EMPTY: Draft = { name: "", format: "compose", text: "", git: null };
 const NO_GIT: GitSource = { url: "", reference: "", path: "", commit: "" };
@@ -142,17 +149,18 @@ export function RevisionsPage({ name }: { name: string }) {
 
 /** The form and the review. Deploy sends exactly the draft that was reviewed. */
 function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] }) {
-  const [draft, setDraft] = useState<Draft>({
+  const [form, setForm] = useState<Form>({
     ...last,
     git: last.git && { ...last.git, commit: "" },
   });
+  const { template, ...draft } = form;
   // The form of a new application stays after its first deployment, and then updates it.
   const [deployed, setDeployed] = useState<Draft>();
   const isDeployed = deployed?.name === draft.name;
   const review = useTask<Preview>();
   const rollout = useTask<string>();
-  const edit = (changed: Draft) => {
-    setDraft(changed);
+  const edit = (changed: Form) => {
+    setForm(changed);
     review.reset();
     rollout.reset();
   };
@@ -170,13 +178,16 @@ function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] })
   const apply = (reviewed: Preview) => {
     review.reset();
     setDeployed(reviewed.draft);
-    setDraft({ ...draft, git: draft.git && { ...draft.git, commit: "" } });
+    setForm({ ...form, git: draft.git && { ...draft.git, commit: "" } });
     rollout.run(() => deploy(reviewed).finally(refresh));
   };
   const submit = (event: Event) => {
     event.preventDefault();
     rollout.reset();
-    review.run(() => preview(draft, !revisions && !isDeployed));
+    review.run(async () => {
+      if (template) await storeVariables(draft.name, template);
+      return preview(draft, !revisions && !isDeployed);
+    });
   };
 
   const before = !revisions && isDeployed ? deployed.text : last.text;
@@ -187,9 +198,9 @@ function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] })
       <Card title={revisions ? "Definition" : "New application"}>
         <form class="card-body" onSubmit={submit}>
           <fieldset class="form" disabled={rollout.isRunning}>
-            <DraftFields draft={draft} isNew={!revisions} onChange={edit} />
+            <DraftFields draft={form} isNew={!revisions} onChange={edit} />
             <div class="actions">
-              <button type="submit" disabled={review.isRunning}>
+              <button type="submit" disabled={review.isRunning || template === null}>
                 {review.isRunning ? "Checking…" : "Check and preview"}
               </button>
             </div>
@@ -206,6 +217,7 @@ function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] })
             ) : (
               <Steps plan={reviewed.plan} />
             )}
+            {template && <HostAccess template={template} />}
             <p class="muted">{REMOVALS[draft.format]}</p>
             <div class="actions">
               <button type="button" class="primary" onClick={() => apply(reviewed)}>
@@ -238,13 +250,13 @@ function Result({ draft: { name, format }, output }: { draft: Draft; output: str
 }
 
 interface FieldsProps {
-  draft: Draft;
+  draft: Form;
   isNew: boolean;
-  onChange(draft: Draft): void;
+  onChange(draft: Form): void;
 }
 
 function DraftFields({ draft, isNew, onChange }: FieldsProps) {
-  const { git, format } = draft;
+  const { name, git, format, template } = draft;
   const gitField = (label: string, key: keyof GitSource, placeholder: string) => (
     <Field label={label}>
       <input
@@ -261,13 +273,20 @@ function DraftFields({ draft, isNew, onChange }: FieldsProps) {
   return (
     <>
       {isNew && <IdentityFields draft={draft} onChange={onChange} />}
-      {git ? (
+      {template !== undefined && (
+        <TemplateChoice
+          name={name}
+          onLoad={(loaded) => onChange({ ...draft, text: loaded.text, template: loaded })}
+        />
+      )}
+      {git && (
         <div class="form-row">
           {gitField("Repository", "url", "https://example.org/shop.git")}
           {gitField("Branch or tag", "reference", "the default branch")}
           {gitField("Path", "path", format === "compose" ? "compose.yaml" : "the top folder")}
         </div>
-      ) : (
+      )}
+      {!git && template !== null && (
         <Editor
           label="Definition"
           text={draft.text}
@@ -275,11 +294,21 @@ function DraftFields({ draft, isNew, onChange }: FieldsProps) {
           onInput={(text) => onChange({ ...draft, text })}
         />
       )}
+      {template && (
+        <TemplateDetails
+          template={template}
+          onChange={(it) => onChange({ ...draft, template: it })}
+        />
+      )}
     </>
   );
 }
 
 function IdentityFields({ draft, onChange }: Omit<FieldsProps, "isNew">) {
+  const isTemplate = draft.template !== undefined;
+  // A template's settings are in the folder of the name under which it was loaded.
+  const rename = (name: string) =>
+    onChange({ ...draft, name, template: isTemplate ? null : undefined });
   return (
     <div class="form-row">
       <Field label="Name">
@@ -287,12 +316,13 @@ function IdentityFields({ draft, onChange }: Omit<FieldsProps, "isNew">) {
           aria-label="Name"
           required
           value={draft.name}
-          onInput={(event) => onChange({ ...draft, name: event.currentTarget.value })}
+          onInput={(event) => rename(event.currentTarget.value)}
         />
       </Field>
       <Field label="Kind">
         <select
           aria-label="Kind"
+          disabled={isTemplate}
           value={draft.format}
           onChange={({ currentTarget: { value } }) =>
             onChange({ ...draft, format: value as Draft["format"] })
@@ -305,24 +335,20 @@ function IdentityFields({ draft, onChange }: Omit<FieldsProps, "isNew">) {
       <Field label="Source">
         <select
           aria-label="Source"
-          value={draft.git ? "git" : "editor"}
+          value={draft.git ? "git" : isTemplate ? "template" : "editor"}
           onChange={({ currentTarget: { value } }) =>
-            onChange({ ...draft, git: value === "git" ? NO_GIT : null })
+            onChange({
+              ...draft,
+              git: value === "git" ? NO_GIT : null,
+              template: value === "template" ? null : undefined,
+            })
           }
         >
           <option value="editor">Editor</option>
           <option value="git">Git repository</option>
+          {draft.format === "compose" && <option value="template">Template</option>}
         </select>
       </Field>
-    </div>
-  );
-}
-
-function Field({ label, children }: { label: string; children: ComponentChildren }) {
-  return (
-    <div class="stacked">
-      <span aria-hidden="true">{label}</span>
-      {children}
     </div>
   );
 }
