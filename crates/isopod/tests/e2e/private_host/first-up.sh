@@ -26,7 +26,8 @@ isopod proxy ls | grep shop.test
 is 'README index.html' xargs < <(git -C ~/shop.git ls-tree --name-only main)
 
 # A generated project stays one. A project that has lost its own compose file is not replaced.
-echo two >index.html && git commit -qam two
+# Its own .dockerignore is extended, and does not hide the site.
+echo two >index.html && echo '*.html' >.dockerignore && git add -A && git commit -qm two
 git push server:shop main
 is two page shop
 isopod init --write --domain shop.test </dev/null
