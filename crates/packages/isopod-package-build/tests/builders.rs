@@ -174,23 +174,24 @@ fn an_apkbuild_is_built_and_split_in_a_container() {
         printf '#!/bin/sh\n' >hello.post-install
         cat >APKBUILD <<'END'
         pkgname=hello pkgver=1.2 pkgrel=3 pkgdesc=Greeting arch=all license=MIT pkgusers=greeter
-        subpackages="$pkgname-dev $pkgname-doc $pkgname-extra:_extra"
+        subpackages="$pkgname-dev $pkgname-doc $pkgname-extra:_extra $pkgname-nftrules"
         source="hello.tar.gz typo.patch" install=$pkgname.post-install
-        build() { [ ! -e "$startdir/key" ]; echo manual >hello.1; }
+        build() { [ ! -e "$startdir/key" ]; echo manual >hello.1; subpackage_types_has doc; }
         check() { [ "$(sh hello)" = hello ]; }
         package() {
             mkdir -p "$pkgdir"/usr/bin "$pkgdir"/usr/lib "$pkgdir"/usr/include "$pkgdir"/usr/share/man/man1
             cp hello.1 "$pkgdir"/usr/share/man/man1; cp hello "$pkgdir"/usr/bin; cd "$pkgdir"/usr
             touch include/hello.h lib/libh.so.1 'lib/an extra'; ln -s libh.so.1 lib/libh.so
+            mkdir share/nftables.avail; touch share/nftables.avail/hello.nft
             chmod +x bin/hello; chown greeter bin/hello
         }
-        _extra() { depends=$pkgname; amove 'usr/lib/an*'; }
+        _extra() { depends=$pkgname; [ -d usr/lib ]; amove 'usr/lib/an*'; }
         END
         build() { isopod package build -r ./packages -k keys/key.pub --signing-key key APKBUILD; }
         build 2>&1 | grep -o 'no line for hello.tar.gz'
         echo "sha512sums='$(sha512sum hello.tar.gz typo.patch)'" >>APKBUILD
         build >log 2>&1 || cat log
-        for name in hello hello-dev hello-doc hello-extra; do
+        for name in hello hello-dev hello-doc hello-extra hello-nftrules; do
             echo "[$name]"; file=$(echo packages/*/$name-1.2-r3.apk)
             tar -tzf $file 2>/dev/null | grep -v '/$\|^\.SIGN\|^\.PKGINFO'
             tar -xzOf $file .PKGINFO 2>/dev/null | grep '^depend\|^provides\|^install_if'
@@ -213,6 +214,9 @@ fn an_apkbuild_is_built_and_split_in_a_container() {
         [hello-extra]
         usr/lib/an extra
         depend = hello
+        [hello-nftrules]
+        usr/share/nftables.avail/hello.nft
+        install_if = hello=1.2-r3 nftables-rulesets
         greeter/root
         typo.patch: the checksum is",
     );

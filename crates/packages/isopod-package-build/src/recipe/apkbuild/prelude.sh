@@ -2,6 +2,7 @@
 # The variables and functions that an APKBUILD may use, as APKBUILD(5) describes them.
 # This runs inside the build's container, with `set -e`, and with $startdir and $CARCH set.
 
+APKBUILD=$startdir/APKBUILD
 srcdir=$startdir/src
 pkgbasedir=$startdir/pkg
 tmpdir=$startdir/tmp
@@ -10,11 +11,13 @@ export CARCH CBUILD_ARCH=$CARCH CTARGET_ARCH=$CARCH CLIBC=musl CTARGET_LIBC=musl
 export CBUILD=$CARCH-alpine-linux-musl CHOST=$CARCH-alpine-linux-musl CTARGET=$CARCH-alpine-linux-musl
 export CC=gcc CXX=g++ CFLAGS="-Os -fstack-clash-protection -Wformat -Werror=format-security"
 export CXXFLAGS=$CFLAGS LDFLAGS=-Wl,--as-needed,-O1,--sort-common
+export BUILDCC=$CC BUILDCXX=$CXX BUILDCFLAGS=$CFLAGS BUILDCXXFLAGS=$CXXFLAGS BUILDLDFLAGS=$LDFLAGS
 JOBS=$(nproc)
 export JOBS MAKEFLAGS=-j$JOBS CMAKE_BUILD_PARALLEL_LEVEL=$JOBS CMAKE_GENERATOR=Ninja
-export GOFLAGS="-buildmode=pie -modcacherw -trimpath -buildvcs=false"
+export GOFLAGS="-buildmode=pie -modcacherw -trimpath -buildvcs=false" PERL_MM_USE_DEFAULT=1
 
 msg() { echo ">>> ${subpkgname:-$pkgname}: $*" >&2; }
+msg2() { echo "    $*" >&2; }
 warning() { msg "WARNING: $*"; }
 error() { msg "ERROR: $*"; }
 die() { error "$@"; exit 1; }
@@ -30,9 +33,26 @@ list_has() {
 options_has() { list_has "$1" $options; }
 # shellcheck disable=SC2046 # Each name is an argument.
 subpackages_has() { list_has "$1" $(printf '%s\n' $subpackages | cut -d: -f1); }
+# shellcheck disable=SC2046
+subpackage_types_has() { list_has "$1" $(printf '%s\n' $subpackages | sed 's/:.*//; s/.*-//'); }
+# shellcheck disable=SC2046
+depends_has() { list_has "$1" $(_names $depends); }
+# shellcheck disable=SC2046
+makedepends_has() { list_has "$1" $(_names $makedepends); }
+_names() { printf '%s\n' "$@" | sed 's/[<>=~].*//'; }
 want_check() { ! options_has '!check'; }
 cross_compiling() { false; }
 is_function() { [ "$(command -v "$1")" = "$1" ]; }
+
+arch_to_hostspec() {
+	case $1 in
+	x86) echo i586-alpine-linux-musl ;;
+	armhf) echo armv6-alpine-linux-musleabihf ;;
+	armv7) echo armv7-alpine-linux-musleabihf ;;
+	ppc*) echo "powerpc${1#ppc}-alpine-linux-musl" ;;
+	*) echo "$1-alpine-linux-musl" ;;
+	esac
+}
 
 # Old copies of these two files do not know musl. abuild and automake have current ones.
 update_config_sub() { _update_config config.sub; }
@@ -160,14 +180,11 @@ default_dev() {
 	pkgdesc="$pkgdesc (development files)"
 	amove usr/lib/pkgconfig usr/share/pkgconfig usr/share/aclocal usr/share/gettext 'usr/bin/*-config' \
 		usr/share/vala/vapi 'usr/share/gir-[0-9]*' 'usr/share/qt*/mkspecs' 'usr/lib/qt*/mkspecs' \
-		usr/lib/cmake usr/share/cmake || :
+		usr/lib/cmake usr/share/cmake usr/lib/glade/modules usr/share/glade/catalogs || :
 	_amove_found . -type d -name include
 	_amove_found lib usr \( -name '*.[cho]' -o -name '*.prl' \)
 	_amove_found lib usr/lib -maxdepth 1 -type l -name '*.so'
-	case " $subpackages " in
-	*-static[:\ ]*) ;;
-	*) _amove_found lib usr -name '*.a' ;;
-	esac
+	subpackage_types_has static || _amove_found lib usr -name '*.a'
 }
 
 static() { default_static; }
@@ -206,7 +223,7 @@ openrc() { default_openrc; }
 default_openrc() {
 	depends=$depends_openrc
 	_companion "OpenRC init scripts" openrc "${subpkgname%-openrc}"
-	amove etc/init.d etc/conf.d etc/user/init.d etc/user/conf.d || :
+	amove etc/init.d etc/conf.d etc/user/init.d etc/user/conf.d usr/libexec/rc || :
 }
 
 systemd() { default_systemd; }
@@ -221,6 +238,20 @@ default_udev() {
 	depends=$depends_udev
 	_companion "udev rules" udev "${subpkgname%-udev}"
 	amove usr/lib/udev || :
+}
+
+nftrules() { default_nftrules; }
+default_nftrules() {
+	depends=
+	_companion "nftables ruleset" nftables-rulesets "${subpkgname%-nftrules}"
+	amove 'usr/share/nftables.avail/*.nft' || :
+}
+
+devhelp() { default_devhelp; }
+default_devhelp() {
+	depends=
+	_companion "Devhelp books" devhelp "$pkgname"
+	amove usr/share/devhelp
 }
 
 lang() { default_lang; }
@@ -269,9 +300,12 @@ _programs() {
 # The functions from here on are the steps that isopod runs, each in a shell of its own.
 
 _load() {
-	. "$startdir/APKBUILD"
+	. "$APKBUILD"
 	builddir=${builddir:-$srcdir/$pkgname-$pkgver}
 	pkgdir=$pkgbasedir/$pkgname
+	if subpackage_types_has dbg; then
+		CFLAGS="$CFLAGS -g" CXXFLAGS="$CXXFLAGS -g"
+	fi
 }
 
 # Writes the variables that the arguments name to the file `variables`, each as NAME=VALUE and a NUL.
@@ -296,10 +330,11 @@ _add_accounts() {
 	cat /etc/group >"$startdir/group"
 }
 
+# Runs the function $1 in the directory $2, by default $builddir, if that exists.
 _run() {
 	is_function "$1" || die "the APKBUILD has no function $1"
 	mkdir -p "$tmpdir"
-	[ ! -d "$builddir" ] || cd "$builddir" || exit
+	[ ! -d "${2:-$builddir}" ] || cd "${2:-$builddir}" || exit
 	"$1"
 }
 
@@ -312,7 +347,7 @@ _split() {
 	subpkgdir=$pkgbasedir/$1
 	provides=
 	install_if=
-	_run "$2"
+	_run "$2" "$pkgdir"
 	[ -d "$subpkgdir" ] || die "the function $2 has put no file into $subpkgname"
 }
 
