@@ -1,4 +1,5 @@
 # Sourced by scripts/bench: the toolbox beside busybox-static and the GNU tools, on large inputs.
+# ROWS is the number of lines in the input. MEASURE=cpu compares CPU time, which suits a busy machine.
 
 say "Toolbox: each command on large inputs, beside busybox-static and GNU"
 need busybox-static coreutils findutils grep sed gawk mawk dash bzip2 xz-utils
@@ -12,7 +13,7 @@ note "isobox: $(($(wc -c <"$isobox") / 1024)) KiB, $("$isobox" --list | wc -l) a
 input=$work/input
 mkdir -p "$input/tree"
 # The same every time: a list of numbers in an order that looks random, and words.
-awk 'BEGIN { x = 1; for (i = 0; i < 1500000; i++) { x = (x * 1103515245 + 12345) % 2147483648
+awk -v rows="${ROWS:-1500000}" 'BEGIN { x = 1; for (i = 0; i < rows; i++) { x = (x * 1103515245 + 12345) % 2147483648
     printf "%d\tfield%d some words here %x\n", x, i % 1000, x } }' >"$input/lines"
 cut -f 1 "$input/lines" >"$input/numbers"
 sort "$input/lines" | cut -f 2 | sort >"$input/sorted"
@@ -23,18 +24,25 @@ while [ $i -lt 100 ]; do
     i=$((i + 1))
 done
 
-# versus NAME ARGUMENTS: medians of the three, and the ratios. A shell reads the arguments.
+# figures FILE: of hyperfine's JSON, each command's median time or mean CPU time, in milliseconds.
+figures() {
+    if [ "${MEASURE:-}" = cpu ]; then jq -r '.results[] | (.user + .system) * 1000' "$1"; else medians "$1"; fi
+}
+
+# versus NAME ARGUMENTS: figures of the three, and the ratios. A shell reads the arguments, and runs
+# $prepare before each run.
 versus() {
     name=$1
     shift
-    hyperfine --style none --warmup 1 --runs "${RUNS:-3}" --export-json "$work/result.json" \
+    hyperfine --style none --warmup 1 --runs "${RUNS:-3}" --prepare "${prepare:-:}" \
+        --export-json "$work/result.json" \
         "$isobox $name $* >/dev/null" "/bin/busybox $name $* >/dev/null" "$name $* >/dev/null" \
         >/dev/null 2>"$work/hyperfine.log" || {
         note "$name $*: $(head -n 1 "$work/hyperfine.log")"
         return 0
     }
     # shellcheck disable=SC2046
-    label="$name $*" row $(medians "$work/result.json")
+    label="$name $*" row $(figures "$work/result.json")
 }
 
 # row OURS BUSYBOX OTHER: milliseconds, and their ratios, after $label.
@@ -81,6 +89,24 @@ versus find "$input/tree" -name 7
 versus du -s "$input/tree"
 versus ls -lR "$input/tree"
 versus dd "if=$input/lines" bs=64k
+versus tee "$input/copy <$input/lines"
+sed '0~1000s/some/any/' "$input/lines" >"$input/edited"
+versus diff -u "$input/lines $input/edited | cat"
+versus xargs /bin/true "<$input/numbers"
+versus stat "$input/tree/*/*"
+versus touch "$input/tree/*/*"
+versus chmod -R u+w "$input/tree"
+versus chown -R 0:0 "$input/tree"
+prepare="rm -rf $input/copy"
+versus cp "$input/lines" "$input/copy"
+versus cp -a "$input/tree" "$input/copy"
+prepare="rm -rf $input/copy; mkdir $input/copy"
+versus mkdir "\$(seq -f $input/copy/%g 2000)"
+versus ln -s "$input/tree/*" "$input/copy"
+prepare="rm -rf $input/copy $input/moved; cp -a $input/tree $input/copy; mkdir $input/moved"
+versus mv "$input/copy/*" "$input/moved"
+versus rm -r "$input/copy"
+prepare=
 gzip -c "$input/lines" >"$input/lines.gz"
 bzip2 -c "$input/lines" >"$input/lines.bz2"
 xz -1 -c "$input/lines" >"$input/lines.xz"
@@ -123,15 +149,15 @@ for script in loops substitutions pipelines; do
         "env PATH=$work/bin $isobox sh $input/$script" "/bin/busybox ash $input/$script" \
         "dash $input/$script" >/dev/null 2>&1
     # shellcheck disable=SC2046
-    label=$script other=dash row $(medians "$work/result.json")
+    label=$script other=dash row $(figures "$work/result.json")
 done
 
 say "Start-up time"
-for name in basename cat ls; do
+for name in basename dirname echo cat ls; do
     hyperfine -N --style none --warmup 20 --runs "${RUNS:-200}" --export-json "$work/result.json" \
         "$isobox $name /dev/null" "/bin/busybox $name /dev/null" >/dev/null 2>&1 || continue
     # shellcheck disable=SC2046
-    set -- "$name" $(medians "$work/result.json")
+    set -- "$name" $(figures "$work/result.json")
     awk -v n="$1" -v a="$2" -v b="$3" 'BEGIN { printf "  %-34s %9.2f ms   busybox %9.2f ms (%.2f)\n", n, a, b, a / b }'
 done
 # What `cat` says of itself.

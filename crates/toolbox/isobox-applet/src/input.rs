@@ -6,7 +6,11 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 
 /// The initial size of the buffer, which grows to hold the longest line.
-const CAPACITY: usize = 128 * 1024;
+///
+/// From 128 KiB on, glibc returns memory that begins 16 bytes into a page. AMD's processors copy a
+/// file's pages to such an address four times more slowly. For the same reason no read goes straight
+/// into a caller's large buffer.
+const CAPACITY: usize = 124 * 1024;
 
 /// A buffered reader of standard input or of a file that it owns.
 ///
@@ -257,13 +261,6 @@ impl<'a> Input<'a> {
 
 impl io::Read for Input<'_> {
     fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
-        if self.start == self.end && !self.ended && target.len() >= CAPACITY {
-            // Large reads bypass the buffer, which saves a copy.
-            let count = read(self.as_fd(), target)?;
-            self.ended = count == 0;
-            return Ok(count);
-        }
-
         let chunk = self.chunk()?;
         let count = chunk.len().min(target.len());
         target[..count].copy_from_slice(&chunk[..count]);
