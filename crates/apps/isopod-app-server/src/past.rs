@@ -158,11 +158,16 @@ impl<'a> Past<'a> {
                 .gaps
                 .push("no service was seen running in the day before that time".to_owned());
         }
-        self.add_new_lines(&mut comparison, &timeline).await?;
+        self.add_new_lines(&mut comparison, &timeline, query.at.is_none()).await?;
         Ok(comparison)
     }
 
-    async fn add_new_lines(&self, comparison: &mut Comparison, timeline: &Timeline) -> Result<()> {
+    async fn add_new_lines(
+        &self,
+        comparison: &mut Comparison,
+        timeline: &Timeline,
+        is_present: bool,
+    ) -> Result<()> {
         let start_s = comparison.since_s - LEAD_S;
         let end_s = comparison.until_s.min(start_s + ONSET_S);
         let logs = self.logs([start_s - DAY_S, end_s].map(|it| Some(at_second(it))), None).await?;
@@ -171,7 +176,10 @@ impl<'a> Past<'a> {
         let before = logs.lines_in(start_s - DAY_S, start_s, &mut comparison.gaps)?;
         if before.is_empty() {
             comparison.gaps.push("the day before has no log lines to compare with".to_owned());
-            return Ok(());
+            // All lines are new then. The report on the present has the telling ones already.
+            if is_present {
+                return Ok(());
+            }
         }
 
         let period = logs.lines_in(start_s, end_s, &mut comparison.gaps)?;
