@@ -218,7 +218,8 @@ pub struct Restart {
 pub struct Down {
     /// The services, or none for all.
     pub services: Vec<String>,
-    /// On the engine: whether their volumes are deleted.
+    /// Whether their volumes are deleted. On a cluster that takes no checkout, and a preview or the
+    /// scope `cluster`.
     pub volumes: bool,
     /// Whether the containers of services that the checkout lacks are removed too.
     pub remove_orphans: bool,

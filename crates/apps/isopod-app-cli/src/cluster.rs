@@ -28,8 +28,7 @@ use super::project::{Existing, named};
 pub const PART: &str = "kube-project";
 
 /// The flags of `up` and `down` that a compose project on a cluster takes beside [`MANIFEST_FLAGS`].
-const PROJECT_FLAGS: [&str; 18] = [
-    "accept",
+const PROJECT_FLAGS: [&str; 17] = [
     "acme-server",
     "backup",
     "env-file",

@@ -349,8 +349,12 @@ pub(super) async fn deploy(
     // The cluster's code reads the files again, which a pipe does not allow.
     let named = [flags.list("file"), flags.list("env-file")].concat();
     if origin.makes_passwords(mode) && named.iter().all(|path| Path::new(path).is_file()) {
-        passwords::generate(&session, &flags, &origin.read_files(&flags), origin.releaser())
-            .await?;
+        let files = origin.read_files(&flags);
+        // The cluster stores the passwords, and a first deployment has yet to start it.
+        if !files.passwords().is_empty() && !flags.on("dry-run") {
+            Box::pin(isopod_app_cluster::start(&address)).await?;
+        }
+        passwords::generate(&session, &flags, &files, origin.releaser()).await?;
     }
     run_on_cluster(session, flags, address, origin).await
 }

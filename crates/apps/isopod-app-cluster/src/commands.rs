@@ -32,7 +32,8 @@ pub(crate) const FLAGS: &[Flag] = &[
 ];
 
 /// The flags of `up` and `down` that a folder of manifests takes.
-pub const MANIFEST_FLAGS: [&str; 13] = [
+pub const MANIFEST_FLAGS: [&str; 14] = [
+    "accept",
     "build",
     "cluster",
     "context",

@@ -81,6 +81,11 @@ pub async fn connect_by_host(flags: &Parsed) -> Result<Client> {
     Ok(server::connect(&Address::from_flags(flags)?, Policy::Running).await?.client)
 }
 
+/// Connects to a cluster. If it is this machine's own and does not run, it is started with its node.
+pub async fn start(address: &Address) -> Result<()> {
+    server::connect(address, Policy::StartNode).await.map(drop)
+}
+
 fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(command);

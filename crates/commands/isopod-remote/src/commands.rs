@@ -32,16 +32,10 @@ pub(crate) static ALL: &[&Command] = &[
         Box::pin(async move { checkpoints::run(&open(host, &flags)?).await })
     }),
     &fork::FORK.with_action(|host, flags| {
-        Box::pin(async move {
-            let site = match fork::named_application(&flags)? {
-                Some(name) => Site::new(Api::new(host, &flags)?, &flags, name),
-                None => open(host, &flags)?,
-            };
-            fork::run(&site).await
-        })
+        Box::pin(async move { fork::run(&open_named(host, &flags)?).await })
     }),
     &timeline::TIMELINE.with_action(|host, flags| {
-        Box::pin(async move { timeline::run(&open(host, &flags)?).await })
+        Box::pin(async move { timeline::run(&open_named(host, &flags)?).await })
     }),
     &logs::SEARCH.with_action(|host, flags| {
         Box::pin(async move { logs::search(&open(host, &flags)?).await })
@@ -85,6 +79,14 @@ fn open(host: Host, flags: &Parsed) -> Result<Site<'_, Api>> {
     open_with(host, flags, &[]).map(|(site, _)| site)
 }
 
+/// The same for a command whose operand may name it.
+fn open_named(host: Host, flags: &Parsed) -> Result<Site<'_, Api>> {
+    match fork::named_application(flags)? {
+        Some(name) => Ok(Site::new(Api::new(host, flags)?, flags, name)),
+        None => open(host, flags),
+    }
+}
+
 /// Returns a command's application, and the services among `operands`.
 fn open_with<'a>(
     host: Host,
@@ -101,7 +103,10 @@ async fn submit(site: &Site<'_, Api>, change: Change) -> Result<i32> {
 }
 
 async fn list_releases(host: Host, flags: Parsed) -> Result<i32> {
-    let (site, services) = open_with(host, &flags, &flags.operands)?;
+    let (site, services) = match releases::named_application(&flags) {
+        Some(_) => (open_named(host, &flags)?, Vec::new()),
+        None => open_with(host, &flags, &flags.operands)?,
+    };
     ensure!(services.is_empty(), "`releases` lists a whole project, and takes no service");
     let app = site.app().await?.with_context(|| releases::no_release(&site.name))?;
     releases::list(&site, &app).await
@@ -143,9 +148,10 @@ async fn scale(host: Host, flags: Parsed) -> Result<i32> {
 
 async fn down(host: Host, flags: Parsed) -> Result<i32> {
     let terms = lifecycle::down_terms(&flags)?;
+    // The server does not get the compose file, which may mark a volume as external.
     ensure!(
-        !(terms.volumes && flags.on("cluster")),
-        "this client cannot delete a cluster's volumes: run this command on one of its servers"
+        !(terms.volumes && flags.on("cluster")) || flags.given("project-name"),
+        "this deletes all of the application's volumes, whatever its file says: name it with --project-name"
     );
     let (site, services) = open_with(host, &flags, &flags.operands)?;
     submit(&site, Change::Down(Down { services, ..terms })).await

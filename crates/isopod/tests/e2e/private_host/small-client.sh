@@ -161,11 +161,13 @@ if [ "$RUNTIME" = cluster ]; then
     says 'promote shop-staging release 1' client releases -E production
 
     # Only a command that names the cluster deletes the data there.
-    printf 'services: {db: {image: demo, command: sleep 9999, stop_signal: SIGKILL, volumes: ["rows:/data"]}}\nvolumes: {rows: {}}\n' >/run/blog.yaml
-    isopod up --host unix:///run/isopod.sock --cluster -p blog -f /run/blog.yaml
-    blog() { (cd / && client --host ssh://server.test down -p blog --volumes --accept stop "$@"); }
+    mkdir /run/blog && cd /run/blog || exit
+    printf 'services: {db: {image: demo, command: sleep 9999, stop_signal: SIGKILL, volumes: ["rows:/data"]}}\nvolumes: {rows: {}}\n' >compose.yaml
+    isopod up --cluster
+    blog() { client --host ssh://server.test down -p blog --volumes --accept stop "$@"; }
     blog
     is persistentvolumeclaim/rows isopod kubectl get pvc -n blog rows -o name
+    fails 'name it with --project-name' client down --host ssh://server.test --cluster --volumes
     fails '--accept delete:rows' blog --cluster
     blog --cluster --accept delete:rows
     fails NotFound isopod kubectl get pvc -n blog rows
