@@ -17,6 +17,8 @@ DASHBOARD = Path("crates/dashboard/web")
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # Licences in these folders of a crate cover code that is not compiled into it.
 NOT_LINKED = {"benches", "doc", "docs", "examples", "fuzz", "target", "test", "tests"}
+# The same holds for these of xz's sources, of which only liblzma is linked.
+NOT_LINKED |= {"build-aux", "COPYING.GPLv2", "COPYING.GPLv3", "COPYING.LGPLv2.1"}
 RULE = "=" * 78
 
 INTRODUCTION = """Third-party software in isopod

@@ -207,6 +207,15 @@ mod tests {
     const ALL: [Codec; 5] = [Codec::Gzip, Codec::Bzip2, Codec::Xz, Codec::Lzma, Codec::Zstd];
 
     #[test]
+    fn xz_gives_a_whole_stream_before_it_refuses_what_follows() {
+        let bytes =
+            [packed(Codec::Xz, b"kernel"), b"some bytes that are no stream".to_vec()].concat();
+        let mut plain = Vec::new();
+        assert!(Codec::Xz.reader(&bytes[..]).unwrap().read_to_end(&mut plain).is_err());
+        assert_eq!(plain, b"kernel");
+    }
+
+    #[test]
     fn what_is_compressed_decompresses_and_is_detected() {
         let plain: Vec<u8> =
             (0..400_000_u32).flat_map(|n| (n.wrapping_mul(n) >> 7).to_le_bytes()).collect();

@@ -20,6 +20,8 @@ pub(super) struct XzReader<'a> {
     input: Packed<'a>,
     stream: Stream,
     has_ended: bool,
+    /// An error that came with the last bytes, which are returned first.
+    failure: Option<io::Error>,
 }
 
 impl<'a> XzReader<'a> {
@@ -27,23 +29,31 @@ impl<'a> XzReader<'a> {
     pub(super) fn xz(input: Packed<'a>) -> io::Result<Self> {
         let flags = CONCATENATED | TELL_UNSUPPORTED_CHECK;
         let stream = Stream::new_stream_decoder(MEMORY_BYTES, flags).map_err(named)?;
-        Ok(Self { input, stream, has_ended: false })
+        Ok(Self { input, stream, has_ended: false, failure: None })
     }
 
     /// Reads LZMA behind its header.
     pub(super) fn lzma(input: Packed<'a>) -> io::Result<Self> {
         let stream = Stream::new_lzma_decoder(MEMORY_BYTES).map_err(named)?;
-        Ok(Self { input, stream, has_ended: false })
+        Ok(Self { input, stream, has_ended: false, failure: None })
     }
 }
 
 impl Read for XzReader<'_> {
     fn read(&mut self, output: &mut [u8]) -> io::Result<usize> {
+        self.failure.take().map_or(Ok(()), Err)?;
         while !self.has_ended && !output.is_empty() {
             let bytes = self.input.fill_buf()?;
             let action = if bytes.is_empty() { Action::Finish } else { Action::Run };
-            let (taken, produced, status) = step(&mut self.stream, bytes, output, action)?;
+            let (taken, produced, status) = step(&mut self.stream, bytes, output, action);
             self.input.consume(taken);
+            let status = match status {
+                Err(error) if produced > 0 => {
+                    self.failure = Some(error);
+                    return Ok(produced);
+                }
+                status => status?,
+            };
 
             self.has_ended = status == Status::StreamEnd;
             if produced > 0 {
@@ -80,9 +90,9 @@ impl<W: Write> XzWriter<W> {
     }
 
     fn compress(&mut self, bytes: &[u8], action: Action) -> io::Result<(usize, Status)> {
-        let (taken, produced, status) = step(&mut self.stream, bytes, &mut self.buffer, action)?;
+        let (taken, produced, status) = step(&mut self.stream, bytes, &mut self.buffer, action);
         self.output.write_all(&self.buffer[..produced])?;
-        Ok((taken, status))
+        Ok((taken, status?))
     }
 }
 
@@ -113,11 +123,11 @@ fn step(
     input: &[u8],
     output: &mut [u8],
     action: Action,
-) -> io::Result<(usize, usize, Status)> {
+) -> (usize, usize, io::Result<Status>) {
     let (before_in, before_out) = (stream.total_in(), stream.total_out());
-    let status = stream.process(input, output, action).map_err(named)?;
+    let status = stream.process(input, output, action).map_err(named);
     let taken = (stream.total_in() - before_in) as usize;
-    Ok((taken, (stream.total_out() - before_out) as usize, status))
+    (taken, (stream.total_out() - before_out) as usize, status)
 }
 
 /// Gives the library's errors our words.
