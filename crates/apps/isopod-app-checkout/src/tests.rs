@@ -183,6 +183,7 @@ fn a_pointer_or_an_empty_submodule_is_refused_where_the_project_uses_it() {
         ("build: web", "", "web/logo is a Git LFS pointer"),
         ("build: web", "logo", "web/theme is a submodule"),
         ("build: web", "logo\ntheme", ""),
+        ("build: web", "logo\ntheme/*", ""),
         ("build: web/theme/docs", "", "web/theme is a submodule"),
         ("image: a, volumes: ['./site:/site']", "", "site/film is a Git LFS pointer"),
         ("image: a, volumes: ['./public:/site:ro']", "", "site/film is a Git LFS pointer"),

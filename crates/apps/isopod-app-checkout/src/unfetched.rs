@@ -130,7 +130,13 @@ impl Unfetched {
 
         let rules = context.rules()?;
         let is_sent = |path: &Path| {
-            path.strip_prefix(&directory).is_ok_and(|it| !rules.excludes(&it.to_string_lossy()))
+            let Ok(inner) = path.strip_prefix(&directory) else { return false };
+            // `theme/*` leaves out all that a submodule would have, but not its directory.
+            let content = match self.paths[path] {
+                Kind::Pointer => inner.to_owned(),
+                Kind::Submodule => inner.join("file"),
+            };
+            !rules.excludes(&content.to_string_lossy())
         };
         self.refuse(is_sent, ". If no build needs it, list it in .dockerignore")
     }

@@ -301,9 +301,11 @@ fn unclaimed_installers<'a>(
     application: &'a Application,
     proposal: &'a Proposal,
 ) -> impl Iterator<Item = Loss> + 'a {
-    let is_fresh = |service: &&String| {
+    // A mount of the host's time zone or of read-only media is no sign of an installation.
+    let is_own_data = |mount: &Mount| mount.has_data && proposal.sources.contains(&mount.source);
+    let is_fresh = move |service: &&String| {
         application.current_release().is_none_or(|it| !it.services.contains_key(*service))
-            && !proposal.mounts.iter().any(|mount| mount.service == **service && mount.has_data)
+            && !proposal.mounts.iter().any(|mount| mount.service == **service && is_own_data(mount))
     };
     proposal.installers.iter().filter(is_fresh).map(|service| {
         let text = format!(
@@ -581,7 +583,9 @@ mod tests {
             |_, _, new| new.installers = set(&["web"]),
             |_, _, new| {
                 new.installers = set(&["blog"]);
-                new.mounts.push(mount("blog", "posts"));
+                let posts = mount("blog", "posts");
+                new.sources.insert(posts.source.clone());
+                new.mounts.push(posts);
             },
             |_, _, _| {},
             |_, _, new| new.inputs.checkout = "/home/colleague".into(),

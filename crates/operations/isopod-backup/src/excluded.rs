@@ -13,8 +13,12 @@ const JOURNAL_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ".wal"];
 const DIRECTORY_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 /// Starts of names, each with the file beside it that marks its database: LevelDB's and RocksDB's
 /// numbered logs and tables, their manifests, and Redis' append-only files.
-const SIBLING_MARKS: [(&str, &str); 3] =
-    [("0", "CURRENT"), ("MANIFEST-", "CURRENT"), ("appendonly", "dump.rdb")];
+const SIBLING_MARKS: [(&str, &str); 4] = [
+    ("0", "CURRENT"),
+    ("MANIFEST-", "CURRENT"),
+    ("appendonly", "dump.rdb"),
+    ("appendonly", "appendonly.aof.manifest"),
+];
 
 /// The patterns, for the data of one name.
 pub(crate) struct Exclusion {
@@ -68,7 +72,8 @@ mod tests {
     #[test]
     fn no_pattern_splits_a_database() -> std::io::Result<()> {
         let files = "a.db a.db-wal my-journal x.log 01.log pg/PG_VERSION pg/pg_wal/01 pg/log/x.log \
-                     kv/CURRENT kv/01.log kv/x.log redis/dump.rdb redis/appendonly.aof";
+                     kv/CURRENT kv/01.log kv/x.log redis/dump.rdb redis/appendonly.aof \
+                     redis/7/appendonly.aof.manifest redis/7/appendonly.aof.1.incr.aof";
         let tree = tempfile::tempdir()?;
         for path in files.split(' ').map(|file| tree.path().join(file)) {
             std::fs::create_dir_all(path.parent().expect("it is below the tree"))?;

@@ -63,7 +63,7 @@ services:
     image: wordpress
     command: sh -c 'touch /www/index.html; exec httpd -f -h /www'
     stop_grace_period: 0s
-    volumes: ["pages:/www"]
+    volumes: ["pages:/www", "/etc/passwd:/etc/localtime:ro"]
     x-isopod: {domain: blog.test, port: 80, tls: "off"}
 volumes: {pages: {}}
 YAML
