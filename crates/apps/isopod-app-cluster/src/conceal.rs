@@ -18,6 +18,8 @@ use crate::compose::{History, document, variables};
 
 /// The proxy's words after the path of some requests.
 const FAILING_PATH: &str = " keeps failing";
+/// A first release builds and pulls before its record is written.
+const RECORD_DELAY_S: i64 = 3600;
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
 /// All values that an application's pods have had since a time. Nodes store logs and failed requests
@@ -27,6 +29,8 @@ pub struct PastValues {
     pub(crate) since: Timestamp,
     /// Whether the application has a record. Without one, no earlier value is known.
     pub(crate) has_record: bool,
+    /// The time of the oldest release in its history.
+    first_release: Option<Timestamp>,
 }
 
 impl PastValues {
@@ -41,7 +45,18 @@ impl PastValues {
         let has_record = !application.releases.is_empty();
         let since_s = if has_record { retired.since_s } else { Timestamp::now().seconds() + 1 };
         let since = Timestamp::from_nanos(i128::from(since_s) * 1_000_000_000);
-        Ok(Self { all, since, has_record })
+        let first = application.releases.first();
+        let first_release = first.and_then(|it| Timestamp::parse(&it.author.time).ok());
+        Ok(Self { all, since, has_record, first_release })
+    }
+
+    /// Returns a sentence if the application has had lines after `start` that may not be shown.
+    pub(crate) fn gap(&self, start: Option<Timestamp>) -> Option<String> {
+        let start_s = self.first_release?.seconds().max(start.map_or(0, Timestamp::seconds));
+        (self.since.seconds() > start_s + RECORD_DELAY_S).then(|| {
+            let time = self.since.rfc3339();
+            format!("the stored lines before {time} are withheld: the values to mask in them are unknown")
+        })
     }
 
     /// Returns the mask for lines of logs.

@@ -25,6 +25,7 @@ use isopod_log_archive::{Line, Selection, header};
 use super::compose::warn;
 use super::{Deployed, PastValues};
 
+const NO_RECORD: &str = "no record has the values to mask in them";
 /// The longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
 /// The limit for the lines that an excerpt is taken from. The server cuts their end, so it is generous.
@@ -136,7 +137,8 @@ pub async fn read(
         ("present", "true"),
         ("storedSinceTime", &values.since.rfc3339()),
     ]);
-    let (stored, gaps) = read_stored(deployed, &parameters).await?;
+    let (stored, mut gaps) = read_stored(deployed, &parameters).await?;
+    gaps.extend(values.gap(since));
 
     let names = BTreeMap::from_iter(services.iter().map(|name| (object_name(name), name)));
     let mut text = Vec::new();
@@ -195,20 +197,25 @@ pub(crate) async fn ask_node(client: &Client, node: &str, route: &str) -> Result
 
 /// Prints the lines that have left the pods' own logs, which their nodes keep.
 async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
-    let values = deployed.past_values().await?;
-    if !values.has_record {
-        warn("the logs of removed pods are withheld: no record has the values to mask in them");
-    }
+    let values = match deployed.past_values().await {
+        Ok(values) if values.has_record => values,
+        other => {
+            let cause = other.map_or_else(|it| format!("{it:#}"), |_| NO_RECORD.to_owned());
+            warn(format!("the logs of removed pods are withheld: {cause}"));
+            return Ok(());
+        }
+    };
     let period = query(&[
         ("sinceTime", &range.since.map(Timestamp::rfc3339).unwrap_or_default()),
         ("storedSinceTime", &values.since.rfc3339()),
     ]);
     let (stored, gaps) = read_stored(deployed, &period).await?;
-    gaps.into_iter().for_each(warn);
+    gaps.into_iter().chain(values.gap(range.since)).for_each(warn);
 
     let selection = Selection {
         services: request.services.iter().map(|service| object_name(service)).collect(),
-        since: range.since,
+        // A node with an older isopod sends the earlier lines too.
+        since: range.since.max(Some(values.since)),
         until: None,
         tail: range.tail.and_then(|count| count.try_into().ok()),
     };

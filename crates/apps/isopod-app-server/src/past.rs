@@ -208,10 +208,16 @@ impl<'a> Past<'a> {
             let mut excerpt = store.excerpt(name, range)?;
             excerpt.unite(&unstored);
             // A value may have been stored after its request failed.
-            let values = self.values_on_engine().await?;
-            excerpt.conceal(&Mask::for_paths(values.iter().flatten()), i64::MIN);
+            let values = self.values_on_engine().await;
+            match &values {
+                Ok(values) => excerpt.conceal(&Mask::for_paths(values.iter().flatten()), i64::MIN),
+                Err(_) => excerpt.conceal(&Mask::default(), i64::MAX),
+            }
 
             let mut timeline = excerpt.timeline(range);
+            let withheld =
+                values.err().map(|it| format!("the failed requests are withheld: {it:#}"));
+            timeline.gaps.extend(withheld);
             if let Err(error) = refreshed {
                 // The cause may name another application.
                 let cause =

@@ -257,14 +257,20 @@ impl History {
         objects: &[(Resource, Value)],
     ) -> Result<()> {
         let (mut kept, mut expired) = (Vec::new(), Vec::new());
+        let mut retired = self.retired.clone();
+        let now_s = Timestamp::now().seconds();
         for (_, object) in objects.iter().filter(|(_, it)| it["type"] == SOURCE_TYPE) {
-            let source: Source = document::decode(&Secret::from_json(object)?)?;
-            if self.needs(object) { &mut kept } else { &mut expired }.extend(source.stored);
+            match (document::decode::<Source>(&Secret::from_json(object)?), self.needs(object)) {
+                (Ok(source), true) => kept.extend(source.stored),
+                (Ok(source), false) => expired.extend(source.stored),
+                (Err(_), true) => {}
+                // A damaged source is deleted like any other, and its values are then unknown.
+                (Err(_), false) => retired.since_s = now_s,
+            }
         }
         expired.retain(|(_, old)| kept.iter().all(|(_, it)| it.value != old.value));
 
-        let mut retired = self.retired.clone();
-        retired.add(expired, Timestamp::now().seconds());
+        retired.add(expired, now_s);
         if retired == self.retired {
             return Ok(());
         }

@@ -40,8 +40,14 @@ pub async fn read(
             .context("cannot read this server's part of the timeline")?,
         None => Excerpt::default(),
     };
-    let values = deployed.past_values().await?;
-    timeline(&deployed.connection.client, namespace, record, range, &local, Some(&values)).await
+    let values = deployed.past_values().await;
+    let client = &deployed.connection.client;
+    let mut timeline =
+        timeline(client, namespace, record, range, &local, values.as_ref().ok()).await?;
+    timeline
+        .gaps
+        .extend(values.err().map(|it| format!("the failed requests are withheld: {it:#}")));
+    Ok(timeline)
 }
 
 /// Stores a command or an alert in this machine's timeline of an application. `namespace` is that of one on
@@ -169,6 +175,11 @@ async fn timeline(
     let (mut excerpt, gaps) = gather(client, namespace, record, &period, values).await?;
     excerpt.unite(local);
     excerpt.drop_before(record);
+    // The entries from an application's time on an engine may have a value that was stored later.
+    match values {
+        Some(values) => excerpt.conceal(&values.path_mask(), i64::MIN),
+        None => excerpt.conceal(&Mask::default(), i64::MAX),
+    }
 
     let mut timeline = excerpt.timeline(range);
     timeline.gaps.extend(gaps);
