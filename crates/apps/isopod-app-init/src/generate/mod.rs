@@ -243,9 +243,11 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
 
     let compose = facts.render_part("compose")?;
     let mut notes = facts.notes;
-    if is_own {
-        notes.extend(check_ignored(repository)?);
-    }
+    let ignored = match others.get(IGNORE_FILE) {
+        Some(generated) => generated.clone(),
+        None => repository.text(IGNORE_FILE)?.unwrap_or_default(),
+    };
+    notes.extend(check_ignored(repository, &ignored)?);
     let local = repository.text(".env")?.unwrap_or_default();
     let is_local =
         |name: &&String| pattern(&format!(r"(?m)^(?:export )?{name}=\S")).is_match(&local);
@@ -282,10 +284,9 @@ fn own_ignore_rules(
     Ok(rules)
 }
 
-/// Returns a note for each usual file of secrets that the repository's own .dockerignore lets into the image.
-fn check_ignored(repository: &Repository) -> Result<Vec<String>> {
-    let text = repository.text(IGNORE_FILE)?.unwrap_or_default();
-    let list = IgnoreList::parse(&text).context(IGNORE_FILE)?;
+/// Returns a note for each usual file of secrets that the rules of a .dockerignore let into the image.
+fn check_ignored(repository: &Repository, rules: &str) -> Result<Vec<String>> {
+    let list = IgnoreList::parse(rules).context(IGNORE_FILE)?;
     let usual = [".env", ".env.local", ".env.production", "production.env", "config/master.key"];
     let exposed = usual.into_iter().filter(|path| repository.has(path) && !list.excludes(path));
     Ok(exposed.map(|path| format!("if {path} has secrets, add it to .dockerignore")).collect())

@@ -106,7 +106,9 @@ fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
         command.env_remove(name);
     }
     // A host asks for a login if the URL is mistyped, and the dashboard has nobody to answer.
-    command.env("GIT_TERMINAL_PROMPT", "0");
+    command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_ALLOW_PROTOCOL", "file:git:http:https:ssh");
+    // A host that has been silent for a minute is given up.
+    command.args(["-c", "http.lowSpeedLimit=1", "-c", "http.lowSpeedTime=60"]);
     let output =
         command.args(arguments).current_dir(directory).output().context("cannot run git")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

@@ -22,6 +22,6 @@
 
 - {file: &sources '(?:[\w-]+/){0,2}\w+\.go', match: '"PORT"', mark: reads_port}
 - {if: not .reads_port, file: *sources, match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
-- {if: not .reads_port, file: *sources, match: '(?i:addr(?:ess)?|port)\w*\s*:?=\s*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
+- {if: not .reads_port, file: *sources, match: '\b(?i:(?:default)?(?:listen|http|server|bind)?(?:addr(?:ess)?|port))\s*:?=\s*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
 - {if: not (or .port .reads_port .own_dockerfile), mark: guessed_port}
 - {if: not .own_dockerfile, set: {port: '8080'}}

@@ -6,11 +6,16 @@
 # These releases of Django import modules that later ones of Python have dropped.
 - {file: 'requirements\.txt', match: '(?im)^django[=~]=[1-3]\.', set: {version: '3.9'}}
 - {file: 'requirements\.txt', match: '(?im)^django[=~]=4\.[01]\b', set: {version: '3.11'}}
+# These need a newer Python than the next rules would choose.
+- {file: 'requirements\.txt', match: '(?im)^django[=~]=[5-9]\.', mark: needs_3_10}
+- {file: 'requirements\.txt', match: '(?im)^django[=~]=[6-9]\.', mark: needs_3_12}
 # Compiled packages that were pinned before a release of Python have no wheel for it, and seldom build there.
-- file: &pins 'requirements(?:/\w+)?\.txt'
+- if: not .needs_3_10
+  file: &pins 'requirements(?:/\w+)?\.txt'
   match: '(?im)^(?:psycopg2(?:-binary)?==2\.(?:8|9\.[0-4]\b)|greenlet==[01]\.|numpy==1\.(?:1\d|2[0-2])\.|pandas==(?:0|1\.[0-4])\.|pillow==[5-8]\.|lxml==4\.[0-8]\.)'
   set: {version: '3.9'}
-- file: *pins
+- if: not .needs_3_12
+  file: *pins
   match: '(?im)^(?:psycopg2(?:-binary)?==2\.9\.\d\b|greenlet==(?:2|3\.0)\.|numpy==(?:1|2\.0)\.|pandas==(?:1|2\.[01])\.|pillow==(?:9|10\.[0-3])\.|lxml==(?:4|5\.[01])\.|pydantic==2\.[0-7]\.|aiohttp==3\.\d\.|cffi==1\.1[0-6]\.|asyncpg==0\.2)'
   set: {version: '3.11'}
 - {set: {version: '3.13'}, add: {ignored: '**/__pycache__ .venv venv'}}

@@ -292,6 +292,8 @@ fn python_is_as_old_as_its_pinned_wheels() {
         ("psycopg2-binary==2.8.6", "python:3.9-slim"),
         ("psycopg2-binary==2.9.9", "python:3.11-slim"),
         ("psycopg2-binary==2.9.10", "python:3.13-slim"),
+        ("django==5.0\npsycopg2-binary==2.9.3", "python:3.11-slim"),
+        ("django==6.0\npsycopg2-binary==2.9.9", "python:3.13-slim"),
     ] {
         let requirements = format!("flask\n{pin}\n");
         let files = [("requirements.txt", &*requirements), ("app.py", "app = Flask()")];
@@ -354,10 +356,17 @@ fn a_port_in_the_source_is_found() {
         check(&files, "web", &["port: 7001", "!--port"]);
     }
     check(
-        &[("go.mod", ""), ("main.go", "func main() { addr := \":7001\"")],
+        &[("go.mod", ""), ("main.go", "func main() { redisAddr := \":6379\"; addr := \":7001\"")],
         "web",
         &["port: 7001"],
     );
+}
+
+#[test]
+fn a_secret_that_own_rules_let_into_the_image_is_named() {
+    let files = [("index.html", ""), ("config/master.key", ""), (".dockerignore", "!config")];
+    let shown = Directory::with(&files).init("--domain shop.test --write").expect("a proposal");
+    assert_has(&shown, &["if config/master.key has secrets"]);
 }
 
 #[test]

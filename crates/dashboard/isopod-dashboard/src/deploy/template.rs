@@ -88,7 +88,8 @@ fn keep_secrets(
     application: &Application,
     generated: &str,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let path = application.files().join(SECRETS_FILE);
+    // Among the files, a later deployment from Git would copy it into the build context.
+    let path = application.folder.join(SECRETS_FILE);
     let mut text = files::read_text(&path)?.unwrap_or_default();
     let earlier = parse_secrets(&text);
 
