@@ -223,10 +223,14 @@ async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), CallError> {
     for uid in PodDirectory::list(&agent.options.root_directory) {
         found.insert(uid.clone(), ObjectMeta { uid, ..ObjectMeta::default() });
     }
-    let sandboxes = agent.runtime.sandboxes(None).await?;
-    for pod in sandboxes.into_iter().filter_map(|sandbox| sandbox.metadata) {
-        let metadata =
-            ObjectMeta { uid: pod.uid.clone(), ..ObjectMeta::named(&pod.namespace, &pod.name) };
+    for sandbox in agent.runtime.sandboxes(None).await? {
+        let Some(pod) = sandbox.metadata else { continue };
+        let metadata = ObjectMeta {
+            uid: pod.uid.clone(),
+            // They name the application in whose archive its logs are kept.
+            labels: sandbox.labels.into_iter().collect(),
+            ..ObjectMeta::named(&pod.namespace, &pod.name)
+        };
         found.insert(pod.uid, metadata);
     }
     for pod in desired_pods(agent) {
