@@ -50,6 +50,7 @@ pub(super) static DOWN: Command = Command {
 
 pub(super) static COMPOSE_DOWN: Command = Command {
     names: &["compose down"],
+    examples: &[("compose down -v", "Remove the project's containers, networks and volumes")],
     ..lifecycle::DOWN.with_action(|session, flags| Box::pin(down(session, flags)))
 };
 

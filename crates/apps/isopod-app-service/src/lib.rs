@@ -58,7 +58,8 @@ pub use finish::{finish, recover};
 pub use images::can_keep_image;
 pub use inputs::{compare_inputs, consent, prevailing_source_id};
 pub use mounts::{
-    check_mounts, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors, sources_of,
+    check_mounts, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
+    private_sources, sources_of,
 };
 pub use review::review;
 pub use revision::Revision;

@@ -110,7 +110,8 @@ pub fn predecessors(
 }
 
 /// Returns the sources that only this application should write to.
-fn private_sources(inventory: &Inventory) -> BTreeSet<String> {
+#[must_use]
+pub fn private_sources(inventory: &Inventory) -> BTreeSet<String> {
     select_sources(inventory, |is_private| is_private)
 }
 

@@ -93,6 +93,8 @@ pub struct Proposal {
     pub unsent: BTreeSet<String>,
     /// The ports that it publishes on every address, and that should be private, with their services.
     pub exposed_ports: BTreeMap<String, String>,
+    /// The sources to which only this application writes.
+    pub private_sources: BTreeSet<String>,
     /// The services that start with an installer, and that anybody can reach.
     pub installers: BTreeSet<String>,
     /// The mounts to which several replicas of a database server write.
@@ -302,7 +304,8 @@ fn unclaimed_installers<'a>(
     proposal: &'a Proposal,
 ) -> impl Iterator<Item = Loss> + 'a {
     // A mount of the host's time zone or of read-only media is no sign of an installation.
-    let is_own_data = |mount: &Mount| mount.has_data && proposal.sources.contains(&mount.source);
+    let is_own_data =
+        |mount: &Mount| mount.has_data && proposal.private_sources.contains(&mount.source);
     let is_fresh = move |service: &&String| {
         application.current_release().is_none_or(|it| !it.services.contains_key(*service))
             && !proposal.mounts.iter().any(|mount| mount.service == **service && is_own_data(mount))
@@ -584,7 +587,7 @@ mod tests {
             |_, _, new| {
                 new.installers = set(&["blog"]);
                 let posts = mount("blog", "posts");
-                new.sources.insert(posts.source.clone());
+                new.private_sources.insert(posts.source.clone());
                 new.mounts.push(posts);
             },
             |_, _, _| {},

@@ -116,6 +116,7 @@ impl Review {
 
         self.present.mounts = running;
         self.proposal.mounts = planned;
+        self.proposal.private_sources.clone_from(&sources);
         self.proposal.sources = sources;
         self.proposal.contested = contested;
         self.proposal.unsent = unsent;

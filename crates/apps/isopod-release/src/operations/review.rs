@@ -6,7 +6,7 @@ use std::path::Path;
 use isopod_app::{Application, Loss, Submission};
 use isopod_app_service::{
     compare_inputs, consent, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
-    prevailing_source_id, sources_of,
+    prevailing_source_id, private_sources, sources_of,
 };
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project};
@@ -87,6 +87,7 @@ impl Worker<'_> {
             sources,
             unsent: submission.unsent.iter().map(|path| path.display().to_string()).collect(),
             exposed_ports: exposure::exposed_ports(&project),
+            private_sources: private_sources(&submission.inventory),
             installers: exposure::open_installers(&project)?,
         };
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)

@@ -82,7 +82,8 @@ export function TemplateDetails({ template, onChange }: DetailsProps) {
 }
 
 export function HostAccess({ template: { hostAccess } }: { template: Template }) {
-  if (!hostAccess.length) return <p class="muted">As loaded, the template has no access to the host.</p>;
+  if (!hostAccess.length)
+    return <p class="muted">As loaded, the template has no access to the host.</p>;
   return (
     <Notice>
       <strong>The template's access to the host</strong>

@@ -20,6 +20,8 @@ pub(super) struct XzReader<'a> {
     input: Packed<'a>,
     stream: Stream,
     has_ended: bool,
+    /// Whether the format has checksums. Only then are the bytes before an error worth having.
+    is_checked: bool,
     /// An error that came with the last bytes, which are returned first.
     failure: Option<io::Error>,
 }
@@ -29,13 +31,13 @@ impl<'a> XzReader<'a> {
     pub(super) fn xz(input: Packed<'a>) -> io::Result<Self> {
         let flags = CONCATENATED | TELL_UNSUPPORTED_CHECK;
         let stream = Stream::new_stream_decoder(MEMORY_BYTES, flags).map_err(named)?;
-        Ok(Self { input, stream, has_ended: false, failure: None })
+        Ok(Self { input, stream, has_ended: false, is_checked: true, failure: None })
     }
 
     /// Reads LZMA behind its header.
     pub(super) fn lzma(input: Packed<'a>) -> io::Result<Self> {
         let stream = Stream::new_lzma_decoder(MEMORY_BYTES).map_err(named)?;
-        Ok(Self { input, stream, has_ended: false, failure: None })
+        Ok(Self { input, stream, has_ended: false, is_checked: false, failure: None })
     }
 }
 
@@ -48,7 +50,7 @@ impl Read for XzReader<'_> {
             let (taken, produced, status) = step(&mut self.stream, bytes, output, action);
             self.input.consume(taken);
             let status = match status {
-                Err(error) if produced > 0 => {
+                Err(error) if produced > 0 && self.is_checked => {
                     self.failure = Some(error);
                     return Ok(produced);
                 }
