@@ -1,7 +1,8 @@
-// The services that this run of the dashboard talks to.
+// The user of the page, and the services that `isopod dashboard` talks to.
 
-import { poll } from "./live";
-import { request } from "./transport";
+import type { Info, Role } from "../../generated/schema";
+import { poll, useLive } from "./live";
+import { ApiError, hasSessionKey, isShared, request } from "./transport";
 
 export interface Session {
   version: string;
@@ -14,3 +15,16 @@ export interface Session {
 }
 
 export const session = poll("session", 2000, (signal) => request<Session>("session", { signal }));
+
+/** The person who has signed in to the shared page. */
+export const identity = poll("identity", 5000, async (signal) => {
+  // The audit log would get a refusal for each request.
+  if (!hasSessionKey()) throw new ApiError(401, "You are not signed in.");
+  return request<Info>("site/engine/v1", { signal });
+});
+
+/** Returns the user's role, so that the page offers only what she may do. The server still decides. */
+export function useRole(): Role {
+  const { data } = useLive(isShared ? identity : undefined);
+  return isShared ? (data?.role ?? { viewer: [] }) : "admin";
+}

@@ -41,7 +41,7 @@ export function containerShell(id: string): Shell {
         () => {},
       );
     await stream(`engine-exec/exec/${Id}/start`, signal, {
-      onOpen: (socket) => onOpen({ write: (keys) => socket.send(keys), resize }),
+      onOpen: (socket) => onOpen({ write: (keys) => socket?.send(keys), resize }),
       onData,
     });
   };

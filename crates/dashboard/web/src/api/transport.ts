@@ -1,10 +1,15 @@
-// Requests to the dashboard's server, each with the session key.
+// Requests to the page's server, each with the session key.
+
+import { refresh } from "./live";
 
 const KEY_ITEM = "isopod.key";
 
+/** Whether the site's server serves the page on its domain, rather than `isopod dashboard`. */
+export const isShared = location.protocol === "https:";
+
 export class ApiError extends Error {
   constructor(
-    /** The HTTP status, or 0 if the dashboard's server does not answer. */
+    /** The HTTP status, or 0 if the server does not answer. */
     readonly status: number,
     message: string,
   ) {
@@ -20,8 +25,29 @@ function sessionKey(): string {
   return localStorage.getItem(KEY_ITEM) ?? "";
 }
 
+export function hasSessionKey(): boolean {
+  return sessionKey() !== "";
+}
+
+export function storeSessionKey(key: string | null): void {
+  if (key === null) localStorage.removeItem(KEY_ITEM);
+  else localStorage.setItem(KEY_ITEM, key);
+  refresh("identity");
+}
+
 function disconnected(): ApiError {
-  return new ApiError(0, "The connection to isopod dashboard is lost.");
+  return new ApiError(
+    0,
+    `The connection to ${isShared ? "the site" : "isopod dashboard"} is lost.`,
+  );
+}
+
+/** Returns a route's path. The shared page has only the site's API, and reaches it without a relay. */
+function pathOf(route: string): string {
+  if (!isShared) return `/api/${route}`;
+  const path = route.match(/^site[\w-]*\/\w+(\/v1.*)/)?.[1];
+  if (!path) throw new ApiError(404, "Only `isopod dashboard` on the server shows this.");
+  return path;
 }
 
 /** Exchanges the token in the address for the session key, and removes it from the history. */
@@ -31,7 +57,7 @@ export async function signIn(): Promise<void> {
   history.replaceState(null, "", "#/");
   const headers = { Authorization: `Bearer ${token}` };
   const response = await fetch("/api/login", { method: "POST", headers }).catch(() => undefined);
-  if (response?.ok) localStorage.setItem(KEY_ITEM, (await response.json()).key);
+  if (response?.ok) storeSessionKey((await response.json()).key);
 }
 
 export interface RequestOptions {
@@ -43,11 +69,17 @@ export interface RequestOptions {
 
 export async function send(route: string, options: RequestOptions = {}): Promise<Response> {
   const { method, body, signal, contentType = "application/json" } = options;
-  const headers = { Authorization: `Bearer ${sessionKey()}`, "Content-Type": contentType };
+  const key = sessionKey();
+  const headers = { "Content-Type": contentType, ...(key && { Authorization: `Bearer ${key}` }) };
   const init = { method, headers, signal, body: JSON.stringify(body) };
-  const response = await fetch(`/api/${route}`, init).catch(() => Promise.reject(disconnected()));
-  if (!response.ok) throw new ApiError(response.status, (await response.json()).message);
-  return response;
+  const response = await fetch(pathOf(route), init).catch(() => Promise.reject(disconnected()));
+  if (response.ok) return response;
+
+  // A late answer must not end the session that has replaced its own.
+  if (isShared && response.status === 401 && key && key === sessionKey()) storeSessionKey(null);
+  // The proxy's own errors are not JSON.
+  const problem = await response.json().catch(() => undefined);
+  throw new ApiError(response.status, problem?.message ?? `The server answers ${response.status}.`);
 }
 
 export async function requestText(route: string, options?: RequestOptions): Promise<string> {
@@ -79,7 +111,7 @@ export async function commandJson<T>(invocation: Invocation, signal?: AbortSigna
 export function openSocket(route: string, protocol: string, signal: AbortSignal): WebSocket {
   signal.throwIfAborted();
   const protocols = [protocol, `isopod.key.${sessionKey()}`];
-  const socket = new WebSocket(`ws://${location.host}/api/${route}`, protocols);
+  const socket = new WebSocket(location.origin.replace("http", "ws") + pathOf(route), protocols);
   socket.binaryType = "arraybuffer";
   const close = () => socket.close();
   signal.addEventListener("abort", close);
@@ -88,13 +120,33 @@ export function openSocket(route: string, protocol: string, signal: AbortSignal)
 }
 
 export interface StreamHandlers {
-  /** Runs once the request has succeeded. */
-  onOpen?(socket: WebSocket): void;
+  /** Runs once the request has succeeded. Only a relayed stream has a socket. */
+  onOpen?(socket?: WebSocket): void;
   onData(bytes: Uint8Array): void;
 }
 
-/** Follows a response until it ends. The server's first message holds the request's status. */
+/** Follows a response until it ends. */
 export function stream(route: string, signal: AbortSignal, handlers: StreamHandlers) {
+  return (isShared ? fetchStream : relayStream)(route, signal, handlers);
+}
+
+async function fetchStream(route: string, signal: AbortSignal, handlers: StreamHandlers) {
+  const reader = (await send(route, { signal })).body?.getReader();
+  try {
+    handlers.onOpen?.();
+    for (;;) {
+      // A broken connection ends the stream, as it does a relayed one.
+      const chunk = await reader?.read().catch(() => undefined);
+      if (!chunk?.value) return;
+      handlers.onData(chunk.value);
+    }
+  } finally {
+    reader?.cancel().catch(() => {});
+  }
+}
+
+/** The relay's first message holds the request's status. */
+function relayStream(route: string, signal: AbortSignal, handlers: StreamHandlers) {
   return new Promise<void>((resolve, reject) => {
     const socket = openSocket(route, "isopod", signal);
     let isOpen = false;
