@@ -75,8 +75,9 @@ export async function send(route: string, options: RequestOptions = {}): Promise
   const response = await fetch(pathOf(route), init).catch(() => Promise.reject(disconnected()));
   if (response.ok) return response;
 
-  // A late answer must not end the session that has replaced its own.
-  if (isShared && response.status === 401 && key && key === sessionKey()) storeSessionKey(null);
+  // Neither a refused invitation nor a late answer to an earlier session ends the current one.
+  const isOwn = key !== "" && key === sessionKey() && !route.includes("/v1/sign-in");
+  if (isShared && isOwn && response.status === 401) storeSessionKey(null);
   // The proxy's own errors are not JSON.
   const problem = await response.json().catch(() => undefined);
   throw new ApiError(response.status, problem?.message ?? `The server answers ${response.status}.`);
