@@ -32,9 +32,9 @@ pub use journal::{
 };
 pub use loss::{Loss, LossClass};
 pub use operation::{
-    AUDIT_DIRECTORY, GIT_LINKS_FILE, Message, OPERATIONS_DIRECTORY, Operation, Options, PROTOCOL,
-    PROTOCOL_HEADER, PUBLIC_SOCKET, RESTORES_DIRECTORY, REVIEW_TIMES, Request, SITE_DOMAIN_FILE,
-    SITE_SERVICE, SITE_SOCKET, Submission, VariableUpdate,
+    ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE, Message, OPERATIONS_DIRECTORY, Operation,
+    Options, PROTOCOL, PROTOCOL_HEADER, PUBLIC_SOCKET, RESTORES_DIRECTORY, REVIEW_TIMES, Request,
+    SITE_DOMAIN_FILE, SITE_SERVICE, SITE_SOCKET, Submission, VariableUpdate,
 };
 pub use output::{Outputs, Transcript};
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};

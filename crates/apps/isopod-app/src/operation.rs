@@ -26,6 +26,8 @@ pub const PUBLIC_SOCKET: &str = "public.sock";
 pub const AUDIT_DIRECTORY: &str = "access/audit";
 /// The file with the applications' repositories on Git hosts, in the data root.
 pub const GIT_LINKS_FILE: &str = "access/git.json";
+/// The people and their credentials, below the data root.
+pub const ACCOUNTS_FILE: &str = "access/accounts.json";
 /// The file that names the domain of the site's API, in the proxy's directory of the data root.
 pub const SITE_DOMAIN_FILE: &str = "site.json";
 /// The service of that domain among the proxy's routes. No project can have its owner's name.
