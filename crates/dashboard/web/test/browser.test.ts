@@ -9,6 +9,7 @@ import { deployTests } from "./deploy";
 import { engineTests } from "./engine";
 import { interfaceTests } from "./interface";
 import { releaseTests } from "./releases";
+import { remoteTests } from "./remotes";
 import { systemTests } from "./system";
 import { signIn, stop } from "./user";
 
@@ -23,5 +24,6 @@ describe("the dashboard", () => {
   describe("engine", engineTests);
   describe("system", systemTests);
   describe("deploy", deployTests);
+  describe("remotes", remoteTests);
   describe("cluster", clusterTests);
 });

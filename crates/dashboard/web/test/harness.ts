@@ -4,6 +4,7 @@ import { execFile, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { type Browser, chromium, type Page } from "playwright-core";
 
@@ -14,6 +15,19 @@ export const PLAN_FILE = "/run/infra/change.plan";
 export async function isopod(...words: string[]): Promise<string> {
   const { stdout } = await promisify(execFile)("isopod", words, { maxBuffer: 1 << 28 });
   return stdout.trim();
+}
+
+export async function shell(script: string): Promise<string> {
+  return (await promisify(execFile)("sh", ["-ec", script])).stdout.trim();
+}
+
+/** Runs a script until it succeeds. */
+export async function patiently(script: string): Promise<string> {
+  for (const deadline = Date.now() + PATIENCE_MS; Date.now() < deadline; await sleep(500)) {
+    const output = await shell(script).catch(() => undefined);
+    if (output !== undefined) return output;
+  }
+  return shell(script);
 }
 
 export async function configureBackups(): Promise<void> {
@@ -50,7 +64,7 @@ export function startDashboard(...flags: string[]): Dashboard {
   };
 }
 
-export function launchBrowser(): Promise<Browser> {
+export function launchBrowser(...flags: string[]): Promise<Browser> {
   const candidates = (process.env.PATH ?? "").split(":").map((folder) => `${folder}/chromium`);
   return chromium.launch({
     executablePath: process.env.CHROMIUM ?? candidates.find(existsSync),
@@ -61,7 +75,8 @@ export function launchBrowser(): Promise<Browser> {
       "--disable-background-networking",
       "--disable-component-update",
       "--disable-sync",
-      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 192.0.2.254, EXCLUDE *.localhost",
+      ...flags,
     ],
   });
 }
