@@ -166,7 +166,9 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::internal("release-worker", isopod_release::worker_main),
     #[cfg(feature = "engine")]
-    Part::internal("site-server", isopod_app_server::server_main),
+    Part::internal("site-server", |arguments| {
+        isopod_app_server::server_main(arguments, if_enabled!("dashboard", isopod_dashboard::page))
+    }),
     #[cfg(feature = "engine")]
     Part::internal("site-worker", isopod_app_cli::worker_main::<{ cfg!(feature = "cluster") }>),
     #[cfg(feature = "engine")]

@@ -22,16 +22,19 @@ mod event;
 mod fork;
 mod git;
 mod health;
+mod overview;
+mod people;
 mod problem;
 mod promotion;
 mod reads;
+pub mod sign_in;
 pub mod timeline;
 pub mod upload;
 
-pub use access::{Exposure, NewToken, SiteDomain, Token, TokenSecret};
+pub use access::{Exposure, Key, NewToken, SiteDomain, Token, TokenKind, TokenSecret};
 pub use audit::{AuditEntry, AuditLog, AuditQuery};
 pub use backup::{BackupSummary, Restore};
-pub use caller::{CALLER_HEADER, Caller, Role};
+pub use caller::{AppRole, CALLER_HEADER, Caller, KeyTerms, Role};
 pub use change::{
     Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
     SetVariables, Start, Stop, TrashId, is_variable_name,
@@ -40,7 +43,14 @@ pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use fork::CreateFork;
 pub use git::{Fetch, GitHost, GitLink, NewGitLink, Occasion, Webhook};
-pub use health::{AppHealth, HealthFault, HealthState};
+pub use health::{
+    AppHealth, CertificateHealth, CurrentRelease, DomainHealth, HealthFault, HealthState,
+    InstanceHealth, ReplicaGroup, ServiceHealth, ServiceState, Traffic,
+};
+pub use overview::{AppOverview, Finding, InstanceQuery, VolumeKind, VolumeSummary};
+pub use people::{
+    ACCOUNT_NAME_RULE, Invitation, Invite, Person, PersonRole, Removal, is_account_name,
+};
 pub use problem::{Code, Problem};
 pub use promotion::{Image, ImageList, Promotion};
 pub use reads::{

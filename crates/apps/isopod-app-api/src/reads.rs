@@ -19,6 +19,12 @@ pub struct Info {
     pub changes: Vec<String>,
     /// The caller's rights.
     pub role: Role,
+    /// The name under which the caller's changes are recorded, unless it is on the engine's socket.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// The person who calls.
+    #[serde(default)]
+    pub person: Option<String>,
     /// Its limits.
     pub limits: Limits,
 }

@@ -8,7 +8,7 @@ use std::io::Write;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::timeline::{Action, Question};
 use isopod_app_api::{
-    App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList,
+    App, AppList, Caller, CheckpointList, Event, Output, Request, Scope, TrashList,
     VariableSummary, Verdict,
 };
 use isopod_app_client::{Client, Stream};
@@ -256,6 +256,5 @@ fn engine_only() -> Scope {
 
 /// Returns the limited key for which this process acts. Its projects are confined before they are sent.
 fn caller() -> Option<Caller> {
-    let role = Role::Deployer(pushed::limit()?.applications.clone());
-    Some(Caller { role, is_confined: true, name: None })
+    Some(Caller { is_confined: true, ..pushed::limit()?.caller() })
 }

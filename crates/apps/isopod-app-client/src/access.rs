@@ -1,12 +1,13 @@
-//! The calls about the ways in: the API's domain, its tokens, the linked repositories and the audit log.
+//! The calls about the ways in: the API's domain, its people and tokens, the linked repositories and the audit log.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::Method;
+use isopod_app_api::sign_in::{FinishSignIn, Provider, SignInMethods};
 use isopod_app_api::{
-    AuditLog, AuditQuery, Exposure, GitLink, NewGitLink, NewToken, SiteDomain, Token, TokenSecret,
-    Webhook,
+    AuditLog, AuditQuery, Exposure, GitLink, Invitation, Invite, Key, NewGitLink, NewToken, Person,
+    PersonRole, Removal, Role, SiteDomain, Token, TokenSecret, Webhook,
 };
 use isopod_base::percent;
 use serde::Serialize;
@@ -44,9 +45,49 @@ impl Client<'_> {
     }
 
     /// Removes a token.
-    pub async fn remove_token(&self, name: &str) -> Result<(), Error> {
-        let path = format!("/v1/tokens/{}", percent::encode(name, b""));
-        self.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
+    pub async fn remove_token(&self, name: &str) -> Result<Removal, Error> {
+        self.exchange(Method::DELETE, &format!("/v1/tokens/{}", percent::encode(name, b"")), &())
+            .await
+    }
+
+    /// Lists the people.
+    pub async fn people(&self) -> Result<Vec<Person>, Error> {
+        self.get("/v1/people").await
+    }
+
+    /// Adds a person, or replaces their role.
+    pub async fn set_person(&self, name: &str, role: Role) -> Result<Person, Error> {
+        self.exchange(Method::PUT, &person_path(name), &PersonRole { role }).await
+    }
+
+    /// Makes the link with which a person adds a way to sign in.
+    pub async fn invite(&self, name: &str, terms: &Invite) -> Result<Invitation, Error> {
+        self.exchange(Method::POST, &format!("{}/invitations", person_path(name)), terms).await
+    }
+
+    /// Removes a person.
+    pub async fn remove_person(&self, name: &str) -> Result<Removal, Error> {
+        self.exchange(Method::DELETE, &person_path(name), &()).await
+    }
+
+    /// Lists the limited SSH keys.
+    pub async fn keys(&self) -> Result<Vec<Key>, Error> {
+        self.get("/v1/keys").await
+    }
+
+    /// Stores the OpenID Connect provider, or removes it.
+    pub async fn set_provider(&self, provider: Option<&Provider>) -> Result<SignInMethods, Error> {
+        self.exchange(Method::PUT, "/v1/provider", &provider).await
+    }
+
+    /// Finishes a sign-in.
+    pub async fn sign_in(&self, request: &FinishSignIn) -> Result<TokenSecret, Error> {
+        self.exchange(Method::POST, "/v1/sign-in/finish", request).await
+    }
+
+    /// Ends this client's own token.
+    pub async fn sign_out(&self) -> Result<(), Error> {
+        self.send(Method::DELETE, "/v1/session", Bytes::new()).await.map(drop)
     }
 
     /// Lists the linked repositories, by application.
@@ -83,4 +124,8 @@ impl Client<'_> {
         let response = self.send(method, path, serde_json::to_vec(document)?.into()).await?;
         Ok(serde_json::from_slice(&read(response).await?)?)
     }
+}
+
+fn person_path(name: &str) -> String {
+    format!("/v1/people/{}", percent::encode(name, b""))
 }

@@ -29,8 +29,8 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use isopod_app_api::timeline::Question;
 use isopod_app_api::{
-    App, AppList, BackupSummary, CALLER_HEADER, Caller, CheckpointList, Code, Output, Problem,
-    Scope, TrashList, VERSION_HEADER, VariableSummary, WARNING_HEADER,
+    App, AppList, BackupSummary, CALLER_HEADER, Caller, CheckpointList, Code, Info, Output,
+    Problem, Scope, TrashList, VERSION_HEADER, VariableSummary, WARNING_HEADER,
 };
 use isopod_base::percent;
 use isopod_compose::jobs::JobHistory;
@@ -99,6 +99,11 @@ impl<'a> Client<'a> {
             return Ok(());
         }
         self.get::<serde::de::IgnoredAny>("/v1").await.map(drop)
+    }
+
+    /// Describes the server and the caller's rights.
+    pub async fn info(&self) -> Result<Info, Error> {
+        self.get("/v1").await
     }
 
     /// Lists the applications.

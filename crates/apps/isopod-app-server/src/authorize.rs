@@ -2,7 +2,7 @@
 
 use isopod_app::{LossClass, is_fork, parent_of};
 use isopod_app_api::upload::Up;
-use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, Scope};
+use isopod_app_api::{AppRole, Caller, Change, Code, Problem, Request, Role, Scope};
 
 /// Something that a caller asks for.
 #[derive(Clone, Copy)]
@@ -13,6 +13,8 @@ pub(crate) enum Access<'a> {
     Read(&'a str, &'a Scope),
     /// The output of an application's releases or operations, which may quote a secret.
     Output(&'a str, &'a Scope),
+    /// A shell in one of an application's containers.
+    Terminal(&'a str, &'a Scope),
     /// The end of an operation on an application that still waits.
     Cancel(&'a str),
     /// The files that were uploaded for an application.
@@ -27,22 +29,28 @@ pub(crate) enum Access<'a> {
 /// The rights that an access needs, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Level {
-    Viewer,
-    Deployer,
-    Admin,
+    /// A role for the application.
+    App(AppRole),
+    /// Those of an admin of the site, which are root's.
+    Site,
 }
+
+const VIEWER: Level = Level::App(AppRole::Viewer);
+const DEPLOYER: Level = Level::App(AppRole::Deployer);
+const APP_ADMIN: Level = Level::App(AppRole::Admin);
 
 /// Fails unless the caller's role allows an access.
 pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Problem> {
     let everywhere = &Scope::default();
     let (needed, application, scope) = match access {
-        Access::Site(scope) => (Level::Viewer, None, scope),
-        Access::Read(name, scope) => (Level::Viewer, Some(name), scope),
-        Access::Output(name, scope) => (Level::Deployer, Some(name), scope),
-        Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
-        Access::Upload(name) => (Level::Deployer, Some(name), everywhere),
-        Access::Settings => (Level::Admin, None, everywhere),
-        Access::Import(name) => (Level::Admin, Some(name), everywhere),
+        Access::Site(scope) => (VIEWER, None, scope),
+        Access::Read(name, scope) => (VIEWER, Some(name), scope),
+        Access::Output(name, scope) => (DEPLOYER, Some(name), scope),
+        Access::Terminal(name, scope) => (APP_ADMIN, Some(name), scope),
+        Access::Cancel(name) => (DEPLOYER, Some(name), everywhere),
+        Access::Upload(name) => (DEPLOYER, Some(name), everywhere),
+        Access::Settings => (Level::Site, None, everywhere),
+        Access::Import(name) => (Level::Site, Some(name), everywhere),
         Access::Change(request) => {
             (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
         }
@@ -50,59 +58,90 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
     // Another namespace may hold a namesake, and a kubeconfig can name a program to run.
     let names_cluster =
         scope.namespace.is_some() || scope.kubeconfig.is_some() || scope.context.is_some();
-    let needed = if names_cluster { Level::Admin } else { needed };
+    let needed = if names_cluster { Level::Site } else { needed };
 
-    let held = match caller.role {
-        Role::Viewer(_) => Level::Viewer,
-        Role::Deployer(_) => Level::Deployer,
-        Role::Admin => Level::Admin,
+    let held = match application {
+        _ if caller.role == Role::Admin => Level::Site,
+        Some(name) => match role_over(&caller.role, name) {
+            Some(role) => Level::App(role),
+            None => return Err(forbidden(&format!("your role does not cover {name}"))),
+        },
+        None => VIEWER,
     };
-    let refusal = match application {
-        Some(name) if !covers(&caller.role, name) => format!("your role does not cover {name}"),
-        _ if held >= needed => return Ok(()),
-        _ if needed == Level::Admin => "only an admin may do this".to_owned(),
-        _ => "a viewer may not do this".to_owned(),
-    };
-    Err(Problem::new(Code::Forbidden, refusal))
+    match needed {
+        _ if held >= needed => Ok(()),
+        Level::Site => Err(forbidden("only an admin of the site may do this")),
+        Level::App(AppRole::Admin) => Err(forbidden("only an admin may do this")),
+        Level::App(AppRole::Deployer | AppRole::Viewer) => {
+            Err(forbidden("a viewer may not do this"))
+        }
+    }
 }
 
 /// Reports whether a role applies to an application.
 pub(crate) fn covers(role: &Role, name: &str) -> bool {
-    match role {
-        Role::Admin => true,
-        // A fork has production's data and its earlier secrets, and may be the last copy of a checkpoint.
-        Role::Viewer(_) | Role::Deployer(_) if is_fork(name) => false,
-        Role::Viewer(names) | Role::Deployer(names) => {
-            names.iter().any(|own| own == parent_of(name).unwrap_or(name))
-        }
-    }
+    role_over(role, name).is_some()
+}
+
+fn role_over(role: &Role, name: &str) -> Option<AppRole> {
+    let own = role.over(parent_of(name).unwrap_or(name))?;
+    // A fork has production's data and its earlier secrets, and may be the last copy of a checkpoint.
+    (own == AppRole::Admin || !is_fork(name)).then_some(own)
+}
+
+fn forbidden(message: &str) -> Problem {
+    Problem::new(Code::Forbidden, message)
 }
 
 fn level_of(request: &Request, is_confined: bool) -> Level {
-    if request.accepted_losses.iter().any(|consent| LossClass::needs_admin(consent)) {
-        return Level::Admin;
-    }
-
     // A loaded project can mount the host, in a container or in a hook.
-    let has_project = match &request.change {
-        Change::Up(terms) if request.scope.cluster.is_some() || concerns_site(terms) => {
-            return Level::Admin;
-        }
+    let has_project = request.checkout.is_some()
+        || match &request.change {
+            Change::Deploy(_) => true,
+            Change::SetVariables(terms) => terms.stand_in.is_some(),
+            _ => false,
+        };
+    if has_project && !is_confined {
+        return Level::Site;
+    }
+    let consents = request.accepted_losses.iter().map(|consent| level_of_consent(consent));
+    consents.fold(level_of_change(request), Level::max)
+}
+
+fn level_of_consent(consent: &str) -> Level {
+    // These two reach the data of another application.
+    if LossClass::Share.has(consent) || LossClass::OtherProject.has(consent) {
+        Level::Site
+    } else if LossClass::needs_admin(consent) {
+        APP_ADMIN
+    } else {
+        DEPLOYER
+    }
+}
+
+fn level_of_change(request: &Request) -> Level {
+    let is_copy = parent_of(&request.application).is_some();
+    match &request.change {
+        Change::Up(terms) if request.scope.cluster.is_some() || concerns_site(terms) => Level::Site,
         // Only a push applies the rules for previews.
-        Change::Up(_) if parent_of(&request.application).is_some() => return Level::Admin,
-        // The worker checks these files itself.
-        Change::Up(_) | Change::Fetch(_) => false,
-        Change::Deploy(_) => true,
-        Change::SetVariables(terms) => terms.stand_in.is_some(),
-        Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
-        Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
+        Change::Up(_) if is_copy => Level::Site,
         // Another application may use the same image.
-        Change::Down(terms) if terms.images.is_some() => return Level::Admin,
+        Change::Down(terms) if terms.images.is_some() => Level::Site,
+        // It also brings back files of the host, and keys.
+        Change::Restore(_) => Level::Site,
+
+        Change::Rollback(terms) if terms.data || terms.passwords => APP_ADMIN,
+        Change::Down(_) if !is_copy => APP_ADMIN,
         // Its maker can read any row of the last week.
-        Change::Fork(_) => return Level::Admin,
-        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Level::Admin,
-        Change::Restore(_) => return Level::Admin,
-        Change::Rollback(_)
+        Change::Fork(_) => APP_ADMIN,
+        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => APP_ADMIN,
+
+        // The worker confines the files of `up` and `fetch` itself.
+        Change::Up(_)
+        | Change::Fetch(_)
+        | Change::Deploy(_)
+        | Change::SetVariables(_)
+        | Change::Rollback(_)
         | Change::Backup
         | Change::Scale(_)
         | Change::Start(_)
@@ -111,10 +150,8 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         | Change::Down(_)
         | Change::RunJob(_)
         | Change::TakeCheckpoint(_)
-        | Change::Cancel => false,
-    };
-    let is_unchecked = (has_project || request.checkout.is_some()) && !is_confined;
-    if is_unchecked { Level::Admin } else { Level::Deployer }
+        | Change::Cancel => DEPLOYER,
+    }
 }
 
 /// Reports whether `up` changes the site's settings, chooses among its resources, or gives up data.

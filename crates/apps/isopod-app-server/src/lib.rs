@@ -17,13 +17,16 @@ pub mod checkpoints;
 mod collector;
 mod forks;
 mod git;
+mod keys;
 mod operations;
 mod past;
+mod people;
 pub mod place;
+mod present;
 pub mod reads;
 mod routes;
 mod server;
-mod tokens;
+mod streams;
 mod uploads;
 mod worker;
 
@@ -32,6 +35,7 @@ use std::path::PathBuf;
 use isopod_app_api::{Code, Limits, Problem};
 use serde::{Deserialize, Serialize};
 
+pub use routes::Page;
 pub use server::main as server_main;
 pub use worker::up::{Deployer, Deployment, Releaser};
 pub use worker::{main as worker_main, waiting_text};

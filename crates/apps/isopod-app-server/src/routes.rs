@@ -10,6 +10,9 @@ mod git;
 mod images;
 mod operations;
 mod past;
+mod people;
+mod present;
+mod sign_in;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -25,6 +28,7 @@ use utoipa_axum::routes;
 
 use self::answer::{Answer, Sender};
 pub(crate) use self::door::Door;
+pub use self::door::Page;
 use crate::LIMITS;
 use crate::authorize::{Access, authorize};
 use crate::operations::queue::Queue;
@@ -42,7 +46,11 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::jobs))
         .routes(routes!(apps::source))
         .routes(routes!(apps::backups))
-        .routes(routes!(apps::health))
+        .routes(routes!(present::health))
+        .routes(routes!(present::overview))
+        .routes(routes!(present::diagnosis))
+        .routes(routes!(present::live_output))
+        .routes(routes!(present::terminal))
         .routes(routes!(operations::operations))
         .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(images::list_images, images::import_images))
@@ -56,6 +64,16 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(access::tokens, access::add_token))
         .routes(routes!(access::remove_token))
         .routes(routes!(access::domain, access::set_domain))
+        .routes(routes!(people::people))
+        .routes(routes!(people::set_person, people::remove_person))
+        .routes(routes!(people::invite))
+        .routes(routes!(people::keys))
+        .routes(routes!(sign_in::methods))
+        .routes(routes!(sign_in::begin))
+        .routes(routes!(sign_in::finish))
+        .routes(routes!(sign_in::sign_out))
+        .routes(routes!(sign_in::approve))
+        .routes(routes!(sign_in::set_provider))
         .routes(routes!(audit::audit))
         .routes(routes!(git::links))
         .routes(routes!(git::link, git::unlink))
@@ -78,6 +96,8 @@ async fn info(Sender(caller): Sender) -> Answer<Json<Info>> {
         version: isopod_base::version::current().to_owned(),
         changes: Change::KINDS.iter().copied().map(str::to_owned).collect(),
         role: caller.role,
+        name: caller.name,
+        person: caller.person,
         limits: LIMITS,
     }))
 }

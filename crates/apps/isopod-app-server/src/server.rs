@@ -17,28 +17,29 @@ use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
-use crate::routes::Door;
+use crate::routes::{Door, Page};
 use crate::{Machine, backups, checkpoints, uploads};
 
 const CONNECTIONS_MAX: usize = 1024;
 /// Each read has a thread.
 const READS_MAX: usize = 32;
 /// The cluster's futures are large in an unoptimised build.
-const STACK_BYTES: usize = 8 << 20;
+pub(crate) const STACK_BYTES: usize = 8 << 20;
 /// The trash must give way before a growing database meets a full disk.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
 const UPLOADS_TIDY_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Runs the server. `arguments` begin with the part's name. Returns the exit code.
-pub fn main(arguments: Vec<OsString>) -> i32 {
+/// Runs the server, which shows `page` at its domain. `arguments` begin with the part's name. Returns the
+/// exit code.
+pub fn main(arguments: Vec<OsString>, page: Option<Page>) -> i32 {
     // Standard error is the engine's, so these lines are in its log.
     log::to_stderr(log::inherited_level(), false).follow_requests();
-    let Err(error) = run(&arguments) else { return 0 };
+    let Err(error) = run(&arguments, page) else { return 0 };
     tracing::error!("the site's server has failed: {error:#}");
     1
 }
 
-fn run(arguments: &[OsString]) -> Result<()> {
+fn run(arguments: &[OsString], page: Option<Page>) -> Result<()> {
     let machine = match arguments {
         [_, flag] if flag == "--private" => Machine { is_private: true, ..Machine::default() },
         [_, data_root] => Machine { data_root: data_root.into(), ..Machine::default() },
@@ -51,12 +52,12 @@ fn run(arguments: &[OsString]) -> Result<()> {
     builder.enable_all().max_blocking_threads(READS_MAX).thread_stack_size(STACK_BYTES);
 
     let runtime = builder.build()?;
-    let result = runtime.block_on(serve(machine));
+    let result = runtime.block_on(serve(machine, page));
     runtime.shutdown_background();
     result
 }
 
-async fn serve(machine: Machine) -> Result<()> {
+async fn serve(machine: Machine, page: Option<Page>) -> Result<()> {
     let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
     let queue = Arc::new(queue.context("cannot read the operations")?);
     let (listener, public) = (listen(SITE_SOCKET)?, listen(PUBLIC_SOCKET)?);
@@ -68,7 +69,7 @@ async fn serve(machine: Machine) -> Result<()> {
     for (stored, header) in queue.unfinished() {
         tokio::spawn(Arc::clone(&queue).attend(stored, header));
     }
-    let door = Door::new(Arc::clone(&queue));
+    let door = Door::new(Arc::clone(&queue)).with_page(page);
     let serving = serve_forever(listener, CONNECTIONS_MAX, |stream| {
         let door = door.clone();
         Http::new().serve(stream, move |request| door.clone().answer(request.map(Body::new)))
@@ -112,6 +113,9 @@ async fn keep_up(queue: Arc<Queue>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let collect = move || runtime.block_on(shared.collector.attend(&shared.machine.data_root));
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(collect)?;
+
+    let registry = Arc::clone(&queue.registry);
+    tokio::spawn(async move { registry.keep_copies().await });
 
     match checkpoints::attend(queue).await {}
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use isopod_app_api::KeyTerms;
 use isopod_base::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,10 @@ use crate::check_name;
 
 pub(crate) const FILE: &str = ".ssh/authorized_keys";
 const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
+const TERMS_FLAG: &str = "--terms=";
+/// The last word of a comment may be this, followed by a key's terms without its fingerprint. They then go
+/// wherever the key goes: to other servers, through a move, and into backups.
+const TERMS_MARK: &str = "isopod";
 
 /// One line of the form `TYPE KEY [COMMENT]`. Two with different comments are the same key.
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
@@ -77,10 +82,37 @@ impl PublicKey {
         !line.starts_with('#') && line.split_whitespace().any(|word| word == self.blob())
     }
 
-    /// Returns the text after the key.
+    /// Returns the text after the key, without its terms.
     #[must_use]
     pub fn comment(&self) -> &str {
-        self.0.split_once(self.blob()).map_or("", |(_, rest)| rest.trim())
+        self.split_terms().0.split_once(self.blob()).map_or("", |(_, rest)| rest.trim())
+    }
+
+    /// Returns its fingerprint, its owner and its lifetime.
+    #[must_use]
+    pub fn terms(&self) -> KeyTerms {
+        KeyTerms { fingerprint: self.fingerprint(), ..self.split_terms().1 }
+    }
+
+    /// Returns the same key with another owner and lifetime.
+    #[must_use]
+    pub fn with_terms(&self, terms: KeyTerms) -> Self {
+        let mut key = self.clone();
+        while key.split_terms().0 != key.0 {
+            key = Self(key.split_terms().0.to_owned());
+        }
+        if terms == KeyTerms::default() {
+            return key;
+        }
+        Self(format!("{} {}", key.0, KeyTerms { fingerprint: TERMS_MARK.to_owned(), ..terms }))
+    }
+
+    fn split_terms(&self) -> (&str, KeyTerms) {
+        let (start, last) = self.0.rsplit_once(' ').unwrap_or_default();
+        match last.parse::<KeyTerms>() {
+            Ok(terms) if terms.fingerprint == TERMS_MARK && last != TERMS_MARK => (start, terms),
+            _ => (&self.0, KeyTerms::default()),
+        }
     }
 
     /// Returns its fingerprint as `ssh-keygen -l` prints it.
@@ -98,7 +130,8 @@ impl LimitedKey {
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let (names, key) = line.strip_prefix(OPTIONS_START)?.split_once("\" ")?;
-        let applications = names.split(' ').map(str::to_owned).collect();
+        let applications = names.split(' ').filter(|word| !word.starts_with(TERMS_FLAG));
+        let applications = applications.map(str::to_owned).collect();
         Some(Self { key: key.to_owned().try_into().ok()?, applications })
     }
 }
@@ -148,7 +181,8 @@ impl AuthorizedKeys {
 
         self.0.retain(|line| LimitedKey::parse(line).is_none_or(|it| it.key != *key));
         if !applications.is_empty() {
-            self.0.push(format!("{OPTIONS_START}{}\" {}", applications.join(" "), key.0));
+            let (terms, names) = (key.terms(), applications.join(" "));
+            self.0.push(format!("{OPTIONS_START}{TERMS_FLAG}{terms} {names}\" {}", key.0));
         }
         Ok(())
     }
@@ -220,6 +254,30 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn terms_travel_in_the_comment_and_no_comment_reaches_the_shell() {
+        let terms = ",person=anna,issued=1,expires=2".parse().unwrap();
+        let owned = key('a').with_terms(terms);
+        let mut keys = AuthorizedKeys(Vec::new());
+        keys.grant(&owned, "shop").unwrap();
+        let LimitedKey { key: read, applications } = keys.limited().remove(0);
+        assert_eq!(
+            read.terms().to_string(),
+            owned.fingerprint() + ",person=anna,issued=1,expires=2"
+        );
+        assert_eq!(
+            (read.comment(), &applications[..]),
+            ("ci@example.com", &["shop".to_owned()][..])
+        );
+
+        for comment in ["isopod", "isopod,person=$(id)", "isopod,person=a\"b", "isopod,x=1"] {
+            let odd = PublicKey(format!("{} {comment}", key('b').0));
+            assert_eq!(odd.terms().to_string(), odd.fingerprint(), "{comment}");
+        }
+        let forged = PublicKey(format!("{} isopod,person=a isopod,person=b", key('b').0));
+        assert_eq!(forged.with_terms(KeyTerms::default()).0, key('b').0);
+    }
+
+    #[test]
     fn a_change_leaves_other_applications_and_people_alone() {
         let (person, ci) = (key('a'), key('b'));
         let mut keys = AuthorizedKeys(vec![person.0.clone()]);
@@ -229,7 +287,8 @@ pub(crate) mod tests {
         keys.withdraw(&ci, "shop").unwrap();
         keys.withdraw(&person, "shop").unwrap();
 
-        assert_eq!(keys.0, [person.0.clone(), format!("{OPTIONS_START}blog\" {}", ci.0)]);
+        let line = format!("{OPTIONS_START}--terms={} blog\" {}", ci.fingerprint(), ci.0);
+        assert_eq!(keys.0, [person.0.clone(), line]);
         assert!(keys.set(&person, &["shop".to_owned()]).is_err());
         assert!(keys.grant(&ci, "a;b").is_err());
     }

@@ -10,6 +10,7 @@ mod audit;
 mod backups;
 mod forward;
 mod git;
+mod people;
 mod route;
 mod server;
 mod servers;
@@ -33,6 +34,9 @@ const GROUPS: &[Group] = &[
     Group { name: "alerts", summary: "Manage the channels that get alerts and pings" },
     Group { name: "backups", summary: "Set up the backups of all servers" },
     Group { name: "git", summary: "Deploy from GitHub, GitLab, Gitea or Forgejo" },
+    Group { name: "keys", summary: "List the limited SSH keys" },
+    Group { name: "people", summary: "Invite people, and give them roles" },
+    Group { name: "provider", summary: "Let people sign in through OpenID Connect" },
     Group { name: "tokens", summary: "Manage the tokens for the API over HTTPS" },
 ];
 
@@ -51,6 +55,14 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         &access::ADD,
         &access::LIST,
         &access::REMOVE,
+        &people::ADD,
+        &people::SET,
+        &people::INVITE,
+        &people::LIST,
+        &people::REMOVE,
+        &people::KEYS,
+        &people::SET_PROVIDER,
+        &people::REMOVE_PROVIDER,
         &audit::AUDIT,
         &git::LINK,
         &git::DEPLOY,

@@ -28,6 +28,7 @@ mod remotes;
 mod report;
 mod repository;
 mod schedule;
+mod shared;
 mod smtp;
 mod store;
 pub mod upgrade;
@@ -41,6 +42,7 @@ pub use moves::serve_moves;
 pub use rehearsal::resume_rehearsal;
 pub use report::status_part;
 pub use repository::{adopt_credentials, backup_variables};
+pub use shared::SharedDocument;
 pub use smtp::fuzz as fuzz_smtp;
 
 const CONFIG_DIRECTORY: &str = "/etc/isopod";

@@ -23,6 +23,8 @@ pub(crate) static ALL: &[&Command] = &[
     &isopod_app_init::command(|_, flags| Box::pin(async move { isopod_app_init::run(&flags) })),
     &up::UP,
     &up::PROMOTE,
+    &crate::login::LOGIN,
+    &crate::login::LOGOUT,
     &apps::APPS.with_action(|host, flags| {
         Box::pin(async move { apps::list(&Api::new(host, &flags)?, &flags).await })
     }),

@@ -1,4 +1,4 @@
-//! Reaches a server's API through its proxy, with the token in `ISOPOD_TOKEN`.
+//! Reaches a server's API through its proxy, with the token in `ISOPOD_TOKEN` or that of `site login`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,16 +18,32 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a client of the server at `address`, which is without its scheme.
 pub(crate) fn client(address: &str) -> Result<Client<'static>> {
+    let authority = authority(address)?;
+    let token = match std::env::var("ISOPOD_TOKEN").unwrap_or_default().trim() {
+        "" => crate::login::stored_token(&authority)?.with_context(|| {
+            format!(
+                "run `isopod site login {SCHEME}{authority}`, or set ISOPOD_TOKEN to a token from \
+                 `isopod site tokens add`"
+            )
+        })?,
+        token => token.to_owned(),
+    };
+    ensure!(token.bytes().all(|it| it.is_ascii_graphic()), "ISOPOD_TOKEN holds more than a token");
+    connect(&authority, token)
+}
+
+/// Parses an address without its scheme.
+pub(crate) fn authority(address: &str) -> Result<Authority> {
     // The message must not repeat the address, which may have a password.
-    let authority = address.trim_end_matches('/').parse::<Authority>().ok();
+    let authority = address.trim_end_matches('/').to_lowercase().parse::<Authority>().ok();
     let has_valid_port = |it: &Authority| it.port_u16().is_some() || it.as_str() == it.host();
     let authority = authority.filter(|it| !it.as_str().contains('@') && has_valid_port(it));
-    let authority = authority.context("invalid host: expected https://DOMAIN[:PORT]")?;
-    let name = ServerName::try_from(authority.host().to_owned()).context("invalid host")?;
+    authority.context("invalid host: expected https://DOMAIN[:PORT]")
+}
 
-    let token = std::env::var("ISOPOD_TOKEN").unwrap_or_default().trim().to_owned();
-    ensure!(!token.is_empty(), "set ISOPOD_TOKEN to a token from `isopod site tokens add`");
-    ensure!(token.bytes().all(|it| it.is_ascii_graphic()), "ISOPOD_TOKEN holds more than a token");
+/// Returns a client that sends this token.
+pub(crate) fn connect(authority: &Authority, token: String) -> Result<Client<'static>> {
+    let name = ServerName::try_from(authority.host().to_owned()).context("invalid host")?;
 
     let config = ClientConfig::builder().with_root_certificates(roots()?).with_no_client_auth();
     let connector = TlsConnector::from(Arc::new(config));

@@ -6,6 +6,7 @@
 mod commands;
 mod forward;
 mod https;
+mod login;
 mod server;
 mod up;
 
@@ -73,7 +74,7 @@ fn run() -> Result<i32> {
     }
 
     let words = rewrite(&global.operands);
-    if let Some(remote) = forward::find(&words) {
+    if let Some(remote) = forward::find(&words).filter(|_| !login::is_own(&words)) {
         return remote.run(&global, words);
     }
     let (command, flags) = match program.select(&words) {

@@ -119,16 +119,17 @@ impl Api {
     }
 }
 
+/// Returns this machine's name. It is a courtesy, and grants nothing.
+pub(crate) fn machine_name() -> String {
+    let asked = || String::from_utf8(Command::new("hostname").output().ok()?.stdout).ok();
+    let name = std::env::var("COMPUTERNAME").ok().or_else(asked);
+    name.as_deref().map_or("a laptop", str::trim).to_owned()
+}
+
 impl Backend for Api {
     fn author(&self) -> String {
-        let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok());
-        // The name is a courtesy, and grants nothing.
-        let asked = || String::from_utf8(Command::new("hostname").output().ok()?.stdout).ok();
-        let user =
-            variable(&["USER", "USERNAME", "LOGNAME"]).unwrap_or_else(|| "somebody".to_owned());
-        let machine =
-            variable(&["COMPUTERNAME"]).or_else(asked).unwrap_or_else(|| "a laptop".to_owned());
-        format!("{user}@{}", machine.trim())
+        let user = ["USER", "USERNAME", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
+        format!("{}@{}", user.as_deref().unwrap_or("somebody"), machine_name())
     }
 
     async fn apps(&self) -> Result<AppList> {

@@ -8,7 +8,6 @@
 
 mod access;
 mod assets;
-mod certificates;
 mod commands;
 mod deploy;
 mod files;
@@ -62,6 +61,13 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     // If stderr is closed, the exit code still reports the failure.
     writeln!(stderr(), "isopod dashboard: {}", isopod_base::chain(error.as_ref())).ok();
     1
+}
+
+/// Returns the embedded file at a URL's path, for the site's server to show at its domain.
+#[must_use]
+pub fn page(path: &str) -> Option<http::Response<bytes::Bytes>> {
+    let (media_type, body) = assets::Assets::Embedded.get(path)?;
+    Some(reply::content(media_type, body.clone()).map(|_| body))
 }
 
 fn run(flags: &Parsed) -> Result<()> {

@@ -78,10 +78,13 @@ struct Update {
 
 fn init(flags: &Parsed) -> Result<i32> {
     let name = &flags.operands[0];
-    let repository = Repository::create(&Account::own()?, name)?.path;
-    settings::store(&repository, flags)?;
+    let repository = Repository::create(&Account::own()?, name)?;
+    if let Some(format) = flags.get("object-format") {
+        repository.set_object_format(format)?;
+    }
+    settings::store(&repository.path, flags)?;
 
-    let settings = Settings::read(&repository)?;
+    let settings = Settings::read(&repository.path)?;
     let branch = settings.branch.as_deref().unwrap_or(USUAL_BRANCHES[0]);
     writeln!(stdout(), "git remote add server USER@SERVER:{name}\ngit push server {branch}")?;
     Ok(0)
@@ -91,7 +94,7 @@ fn init(flags: &Parsed) -> Result<i32> {
 async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     check_name(name)?;
-    let _lock = keys::enter_hook(&flags)?;
+    let _lock = keys::enter_hook(&session, &flags).await?;
     let settings = Settings::read(Path::new("."))?;
 
     let PushOptions { is_forced, accepted } = push_options()?;

@@ -10,18 +10,21 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::rc::Rc;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_api::{Caller, Role};
+use isopod_app_api::{ACCOUNT_NAME_RULE, Caller, KeyTerms, Role, is_account_name};
+use isopod_app_client::{Client, Error, Stream};
 use isopod_app_source::{
     Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
 };
 use isopod_base::ssh::Destination;
+use isopod_base::times::Timestamp;
 use isopod_cli_extension::account;
 use isopod_client::api::apps::{is_fork, parent_of};
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
-use isopod_docker_cli::args::{self, Flag, Parsed, text};
+use isopod_docker_cli::args::{self, Flag, Parsed, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{align, sanitize, stderr, stdout};
 use isopod_docker_cli::session::Session;
@@ -30,6 +33,12 @@ use crate::{up, variables};
 
 /// Carries a key's name through Git to the hook, within one account. The hook makes it an argument.
 const KEY_VARIABLE: &str = "ISOPOD_LIMITED_KEY";
+/// The same for its terms.
+const TERMS_VARIABLE: &str = "ISOPOD_LIMITED_KEY_TERMS";
+const PERSON_DAYS: i64 = 365;
+const DAY_S: i64 = 86_400;
+/// The time after which a command that runs notices that its key has ended.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The key for which this process acts. It is set at most once, before the command runs.
 static LIMIT: OnceLock<Limit> = OnceLock::new();
@@ -54,8 +63,27 @@ const ALLOWED: [(&str, &[&str]); 10] = [
     ("compose scale", &[]),
 ];
 
-pub(super) static KEY_FLAGS: &[Flag] =
-    &[text("key", ' ', "Act for the limited key with this name; isopod adds this for sudo")];
+pub(super) static KEY_FLAGS: &[Flag] = &[
+    text("key", ' ', "Act for the limited key with this name; isopod adds this for sudo"),
+    text(
+        "terms",
+        ' ',
+        "Fingerprint, owner and lifetime of that key, as `deploy allow` writes them",
+    ),
+];
+static ALLOW_FLAGS: &[Flag] = &[
+    typed(
+        "days",
+        ' ',
+        "uint16",
+        "Days for which it is valid (default: 365 for a person, else no end)",
+    ),
+    text(
+        "person",
+        ' ',
+        "Owner from `isopod site people`, whose role also limits it, and with whom it ends",
+    ),
+];
 static SHELL_FLAGS: &[Flag] = &[text(
     "request",
     ' ',
@@ -65,14 +93,18 @@ static LIST_FLAGS: &[Flag] = &[text("output", 'o', "Output format: table or json
 
 pub(crate) static ALLOW: Command = Command {
     names: &["deploy allow"],
-    usage: "NAME...",
+    usage: "[OPTIONS] NAME...",
     summary: "Let the SSH key on standard input deploy these applications, and nothing else",
     details: "Run it on the server, as the account that deploys. The key may push, run `up -`, \
               `releases`, `rollback`, `env` and `compose ps`, `logs`, `restart` and `scale`, each with -p. \
               With the small client it may also run `up` from a checkout, and jobs. A key keeps the applications that it has.",
-    examples: &[("deploy allow shop <ci.pub", "Let a CI system deploy the shop")],
+    examples: &[
+        ("deploy allow shop <ci.pub", "Let a CI system deploy the shop"),
+        ("deploy allow --person anna shop <anna.pub", "Let a colleague push"),
+    ],
+    flags: &[ALLOW_FLAGS],
     operands: Operands::AtLeast(1),
-    run: |_, flags| Box::pin(async move { allow(&flags.operands) }),
+    run: |_, flags| Box::pin(async move { allow(&flags) }),
     ..Command::DEFAULT
 };
 
@@ -116,10 +148,57 @@ struct Row<'a> {
 }
 
 /// A limited key, and what it may reach.
+#[derive(Clone)]
 pub(crate) struct Limit {
     /// The name under which its releases are listed.
     key: String,
     pub(crate) applications: Vec<String>,
+    /// A line that isopod 0.3 has written has none, and does not tell which key has logged in.
+    terms: Option<KeyTerms>,
+}
+
+impl Limit {
+    /// Returns the caller that the site's API gets.
+    pub(crate) fn caller(&self) -> Caller {
+        Caller {
+            role: Role::Deployer(self.applications.clone()),
+            key: self.terms.clone(),
+            ..Caller::default()
+        }
+    }
+
+    /// Narrows it to the applications that its terms allow now.
+    async fn admit(mut self, session: &Session) -> Result<Self> {
+        if self.terms.is_none() {
+            return Ok(self);
+        }
+        let dial = async || Ok(Box::new(session.client.dial().await?) as Box<dyn Stream>);
+        let mut site = Client::new(dial);
+        site.caller = Some(self.caller());
+        let role = match site.info().await {
+            // Docker's engine has no people, and so admits no person's key.
+            Err(Error::NoApi) if self.terms.as_ref().is_some_and(|it| it.issued_s.is_none()) => {
+                return Ok(self);
+            }
+            info => info?.role,
+        };
+        self.applications.retain(|name| role.over(name).is_some());
+        Ok(self)
+    }
+
+    /// Returns once the site refuses the key, or takes an application from it.
+    async fn until_revoked(&self, session: &Session) -> anyhow::Error {
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            match self.clone().admit(session).await {
+                Ok(now) if now.applications == self.applications => {}
+                Ok(_) => return anyhow::anyhow!("the role of this key's owner has changed"),
+                // A command outlasts a restart of the engine, and fails by itself without one.
+                Err(error) if matches!(error.downcast_ref(), Some(Error::Connection(_))) => {}
+                Err(error) => return error,
+            }
+        }
+    }
 }
 
 /// The request of a limited key.
@@ -141,29 +220,53 @@ pub(crate) fn is_limited() -> bool {
 }
 
 fn act_for(limit: Limit) -> Result<()> {
-    isopod_client::api::apps::act_for(&limit.key);
+    let person = limit.terms.as_ref().and_then(|terms| terms.person.as_ref());
+    let name = person.map_or(limit.key.clone(), |person| format!("{person} ({})", limit.key));
+    isopod_client::api::apps::act_for(&name);
     ensure!(LIMIT.set(limit).is_ok(), "this process acts for another key already");
     Ok(())
 }
 
 /// Takes the hook of a push to the system's engine, with the limit of the key that pushes. Returns
 /// the lock that a limited key holds.
-pub(super) fn enter_hook(flags: &Parsed) -> Result<Option<File>> {
+pub(super) async fn enter_hook(session: &Session, flags: &Parsed) -> Result<Option<File>> {
     let name = &flags.operands[0];
-    let inherited = std::env::var_os(KEY_VARIABLE).map(|key| key.to_string_lossy().into_owned());
-    let key = flags.given("key").then(|| flags.text("key")).or(inherited);
+    let setting = |flag: &str, variable: &str| {
+        let inherited = std::env::var_os(variable).map(|it| it.to_string_lossy().into_owned());
+        flags.given(flag).then(|| flags.text(flag)).or(inherited)
+    };
+    let (key, terms) = (setting("key", KEY_VARIABLE), setting("terms", TERMS_VARIABLE));
 
     let mut words = vec!["deploy".to_owned(), "receive".to_owned()];
     words.extend(key.iter().map(|key| format!("--key={key}")));
+    words.extend(terms.iter().map(|terms| format!("--terms={terms}")));
     words.push(name.clone());
     account::enter_with(&words)?;
 
     let Some(key) = key else { return Ok(None) };
-    act_for(Limit { key, applications: vec![name.clone()] })?;
-    lock_account().map(Some)
+    let terms = terms.map(|text| text.parse()).transpose()?;
+    let lock = lock_account()?;
+    let limit = Limit { key, applications: vec![name.clone()], terms }.admit(session).await?;
+    ensure!(!limit.applications.is_empty(), "the owner of this key may not deploy {name}");
+    act_for(limit)?;
+    Ok(Some(lock))
 }
 
-fn allow(names: &[String]) -> Result<i32> {
+/// Returns the owner and the lifetime that the flags of `deploy allow` give a new key.
+fn terms_of(flags: &Parsed) -> Result<KeyTerms> {
+    let person = flags.get("person").map(str::to_owned);
+    ensure!(person.as_deref().is_none_or(is_account_name), "a person's name {ACCOUNT_NAME_RULE}");
+    let days = flags.int("days").or(person.as_ref().map(|_| PERSON_DAYS));
+    ensure!(days != Some(0), "--days must be at least 1");
+
+    let now_s = Timestamp::now().seconds();
+    let (issued_s, expires_s) = days.map(|days| (now_s, now_s + days * DAY_S)).unzip();
+    Ok(KeyTerms { person, issued_s, expires_s, fingerprint: String::new() })
+}
+
+fn allow(flags: &Parsed) -> Result<i32> {
+    let names = &flags.operands;
+    let terms = terms_of(flags)?;
     names.iter().try_for_each(|name| check_name(name))?;
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("read standard input")?;
@@ -172,7 +275,17 @@ fn allow(names: &[String]) -> Result<i32> {
     let key = key.context("expected one public key on standard input, as in id_ed25519.pub")?;
     let all = AuthorizedKeys::edit(&Account::own()?, |keys| {
         let present = keys.limited().into_iter().find(|it| it.key == key);
-        let mut all = present.map(|it| it.applications).unwrap_or_default();
+        // Servers exchange a key's applications, but would each keep the terms that they have.
+        let keeps_terms = |it: &LimitedKey| {
+            !flags.given("days")
+                && (terms.person.is_none() || terms.person == it.key.terms().person)
+        };
+        ensure!(
+            present.as_ref().is_none_or(keeps_terms),
+            "this key has an owner and a lifetime already: make a new key, and `deploy revoke` this one"
+        );
+        let new = || LimitedKey { key: key.with_terms(terms.clone()), applications: Vec::new() };
+        let LimitedKey { key, applications: mut all } = present.unwrap_or_else(new);
         for name in names {
             if !all.contains(name) {
                 all.push(name.clone());
@@ -182,6 +295,12 @@ fn allow(names: &[String]) -> Result<i32> {
     })?;
 
     writeln!(stdout(), "{} may deploy {}.", key.fingerprint(), all.join(", "))?;
+    if let Some(person) = &terms.person {
+        writeln!(
+            stderr(),
+            "It works only while {person} is a deployer there: see `isopod site keys ls`."
+        )?;
+    }
     Ok(0)
 }
 
@@ -233,32 +352,42 @@ async fn shell(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let names = &flags.operands;
     let original = || std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default();
     let asked = flags.get("request").map_or_else(original, str::to_owned);
-    let key = flags.get("key").map_or_else(|| describe_key(names), str::to_owned);
+    let terms: Option<KeyTerms> = flags.get("terms").map(str::parse).transpose()?;
+    let key = flags.get("key").map_or_else(|| describe_key(names, terms.as_ref()), str::to_owned);
 
     let become_root = || {
         let mut words = vec!["deploy".to_owned(), "shell".to_owned()];
         words.extend([format!("--key={key}"), format!("--request={asked}")]);
+        words.extend(terms.iter().map(|terms| format!("--terms={terms}")));
         words.extend(names.iter().cloned());
         account::enter_with(&words)
     };
+
+    let limit = Limit { key: key.clone(), applications: names.clone(), terms: terms.clone() };
 
     match judge(&asked, names)? {
         Request::Push(name) => {
             let mut git = Process::new("git");
             git.arg("receive-pack").arg(Repository::create(&Account::own()?, &name)?.path);
-            let status = git.env(KEY_VARIABLE, key).status().context("run git")?;
+            git.env_remove(TERMS_VARIABLE)
+                .envs(terms.iter().map(|it| (TERMS_VARIABLE, it.to_string())));
+            let status = git.env(KEY_VARIABLE, &key).status().context("run git")?;
             Ok(status.code().unwrap_or(1))
         }
         Request::Api => {
             become_root()?;
-            let caller =
-                Caller { role: Role::Deployer(names.clone()), is_confined: false, name: Some(key) };
+            let caller = Caller { name: Some(key), ..limit.caller() };
             super::relay::serve(&session.client, &caller).await
         }
         Request::Run(command, flags) => {
             become_root()?;
-            act_for(Limit { key, applications: names.clone() })?;
-            run(session, command, flags).await
+            let limit = limit.admit(&session).await?;
+            judge(&asked, &limit.applications)?;
+            act_for(limit.clone())?;
+            tokio::select! {
+                ended = run(Rc::clone(&session), command, flags) => ended,
+                refusal = limit.until_revoked(&session) => Err(refusal),
+            }
         }
     }
 }
@@ -282,13 +411,16 @@ async fn run(session: Rc<Session>, command: &Command, flags: Parsed) -> Result<i
     (command.run)(session, flags).await
 }
 
-/// Returns the name under which a key's releases are listed. sshd does not say which key has logged
-/// in, so it is known only if no other has the same applications.
-fn describe_key(applications: &[String]) -> String {
+/// Returns the name under which a key's releases are listed. Without its terms, the key is known only
+/// if no other has the same applications.
+fn describe_key(applications: &[String], terms: Option<&KeyTerms>) -> String {
     // A file that cannot be read costs only the name.
     let file = Account::own().and_then(|account| AuthorizedKeys::read(&account));
     let mut keys = file.map(|file| file.limited()).unwrap_or_default();
-    keys.retain(|it| it.applications == applications);
+    keys.retain(|it| match terms {
+        Some(terms) => it.key.fingerprint() == terms.fingerprint,
+        None => it.applications == applications,
+    });
     match &keys[..] {
         [only] if !only.key.comment().is_empty() => format!("key {}", sanitize(only.key.comment())),
         _ => "a limited key".to_owned(),

@@ -18,6 +18,7 @@ use isopod_release::Directories;
 use super::events::{self, Writer};
 use super::{Header, Stored, VERSION};
 use crate::backups::Journal;
+use crate::people::Registry;
 use crate::{LIMITS, Machine};
 
 /// The workers that one server starts for an operation. A release gives a phase up after three.
@@ -29,6 +30,7 @@ pub(crate) struct Queue {
     pub(crate) root: PathBuf,
     pub(crate) machine: Machine,
     pub(crate) collector: crate::collector::Collector,
+    pub(crate) registry: Arc<Registry>,
     state: Mutex<State>,
 }
 
@@ -68,7 +70,8 @@ impl Queue {
         let (finished, open): (Vec<_>, _) = all.into_iter().partition(|(it, _)| it.has_ended());
         let finished = finished.into_iter().map(|(stored, _)| stored).collect();
         let state = Mutex::new(State { open, finished });
-        Ok(Self { root, machine, collector: Default::default(), state })
+        let registry = Arc::new(Registry::of(&machine));
+        Ok(Self { root, machine, collector: Default::default(), registry, state })
     }
 
     /// Returns the unfinished operations.

@@ -7,30 +7,36 @@ use anyhow::{Result, bail, ensure};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::{Extension, Json};
-use http::StatusCode;
-use isopod_app::{SITE_DOMAIN_FILE, SITE_SERVICE};
-use isopod_app_api::{Code, Exposure, NewToken, Problem, Scope, SiteDomain, Token, TokenSecret};
+use isopod_app::{SITE_DOMAIN_FILE, SITE_SERVICE, parent_of};
+use isopod_app_api::{
+    Caller, Code, Exposure, NewToken, Problem, Removal, Role, Scope, SiteDomain, Token, TokenSecret,
+};
 use isopod_base::files;
-use isopod_base::times::Timestamp;
 use isopod_client::Client;
 use isopod_client::api::ProxyStatus;
 use isopod_client::api::proxy::ProxyCall;
+use url::Url;
 
 use super::answer::{Answer, Sender, read_json};
-use super::apps::read;
+use super::apps::{compute, read};
 use super::audit::Note;
 use crate::authorize::{Access, authorize};
+use crate::changes::check_name;
 use crate::operations::queue::Queue;
-use crate::tokens::Tokens;
+use crate::people::Registry;
 
-/// Lists the tokens.
+const ROLE_APPLICATIONS_MAX: usize = 200;
+
+/// Lists the tokens, sessions and invitations: all for an admin of the site, and otherwise the caller's own.
 #[utoipa::path(get, path = "/v1/tokens", responses((status = OK, body = Vec<Token>), (status = "default", body = Problem)))]
 pub(super) async fn tokens(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
 ) -> Answer<Json<Vec<Token>>> {
-    authorize(&caller, Access::Settings)?;
-    Ok(Json(Tokens::of(data_root(&queue)?).list()?))
+    let owner = only_owner(caller)?;
+    let mut all = registry(&queue)?.call(|people, now| people.tokens(now)).await?;
+    all.retain(|token| owner.is_none() || token.person == owner);
+    Ok(Json(all))
 }
 
 /// Creates a token. Only this answer has its secret.
@@ -42,22 +48,55 @@ pub(super) async fn add_token(
 ) -> Answer<(Extension<Note>, Json<TokenSecret>)> {
     authorize(&caller, Access::Settings)?;
     let request: NewToken = read_json(body).await?;
-    let note =
-        Note { action: Some(format!("site tokens add {}", request.name)), ..Note::default() };
-    let secret = Tokens::of(data_root(&queue)?).add(request, Timestamp::now())?;
-    Ok((Extension(note), Json(TokenSecret { secret })))
+    request.role.iter().try_for_each(check_role)?;
+
+    let note = Note::of(format!("site tokens add {}", request.name));
+    let secret = registry(&queue)?.call(|people, now| people.add_token(request, now)).await?;
+    Ok((note, Json(TokenSecret { secret })))
 }
 
-/// Removes a token, and ends its streams. The operations that it has submitted go on.
-#[utoipa::path(delete, path = "/v1/tokens/{name}", params(("name" = String, Path)), responses((status = NO_CONTENT), (status = "default", body = Problem)))]
+/// Removes a token or a session, and ends its streams. The operations that it has submitted go on.
+#[utoipa::path(delete, path = "/v1/tokens/{name}", params(("name" = String, Path)), responses((status = OK, body = Removal), (status = "default", body = Problem)))]
 pub(super) async fn remove_token(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
     Path(name): Path<String>,
-) -> Answer<StatusCode> {
-    authorize(&caller, Access::Settings)?;
-    Tokens::of(data_root(&queue)?).remove(&name)?;
-    Ok(StatusCode::NO_CONTENT)
+) -> Answer<Json<Removal>> {
+    let owner = only_owner(caller)?;
+    let is_admin = owner.is_none();
+    let removed = registry(&queue)?.call(move |all, _| all.remove_token(&name, owner.as_deref()));
+    let role = removed.await?.role;
+
+    let mut removal = super::people::removal(&queue, role).await;
+    if !is_admin {
+        // A problem may name an application that the role does not cover.
+        removal.problems.fill("some variables cannot be listed".to_owned());
+    }
+    Ok(Json(removal))
+}
+
+/// Returns the person whose tokens a caller manages, or `None` if it manages all.
+fn only_owner(caller: Caller) -> Result<Option<String>, Problem> {
+    match authorize(&caller, Access::Settings) {
+        Ok(()) => Ok(None),
+        Err(refusal) => caller.person.map(Some).ok_or(refusal),
+    }
+}
+
+/// Refuses a role that names something which is no application.
+pub(super) fn check_role(role: &Role) -> Result<(), Problem> {
+    let names = role.applications().unwrap_or_default();
+    if names.len() > ROLE_APPLICATIONS_MAX {
+        let message = format!("a role names at most {ROLE_APPLICATIONS_MAX} applications");
+        return Err(Problem::new(Code::TooLarge, message));
+    }
+    names.into_keys().try_for_each(|name| match parent_of(name) {
+        Some(parent) => {
+            let message = format!("{name} is a preview or a fork: a role for {parent} covers it");
+            Err(Problem::new(Code::Invalid, message))
+        }
+        None => check_name(name),
+    })
 }
 
 /// Returns the address at which the proxy serves the API.
@@ -98,9 +137,23 @@ pub(super) async fn set_domain(
 pub(super) fn data_root(queue: &Queue) -> Result<&std::path::Path> {
     ensure!(
         !queue.machine.is_private,
-        "only an engine's own server has a domain, tokens and an audit log"
+        "only an engine's own server has a domain, people, tokens and an audit log"
     );
     Ok(&queue.machine.data_root)
+}
+
+pub(super) fn registry(queue: &Queue) -> Result<&Registry> {
+    data_root(queue).map(|_| &*queue.registry)
+}
+
+/// Returns the address at which the proxy serves the API and the page.
+pub(super) async fn origin(queue: &Queue) -> Result<Url> {
+    let asked = compute(queue, Scope::default(), async |search| {
+        Ok(exposure(search.engine.proxy().status().await?).url)
+    });
+    let missing =
+        || Problem::new(Code::Conflict, "the site has no domain: run `isopod site expose`");
+    Ok(asked.await?.ok_or_else(missing)?.parse()?)
 }
 
 async fn expose(engine: &Client, file: PathBuf, domain: Option<String>) -> Result<Exposure> {

@@ -1,5 +1,8 @@
 //! What all routes share: the caller and refusals.
 
+use std::convert::Infallible;
+use std::net::IpAddr;
+
 use axum::Json;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
@@ -7,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use isopod_app_api::{CALLER_HEADER, Caller, Code, Problem};
 
+use crate::people::Watch;
 use crate::problem_of;
 
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
@@ -18,6 +22,36 @@ pub(super) struct Refusal(pub(super) Problem);
 
 /// The caller of a request.
 pub(super) struct Sender(pub(super) Caller);
+
+/// The end of a caller's rights. A route that upgrades its connection must wait for it, since the door can
+/// break off only an answer's body.
+pub(super) struct Revocation(Option<Watch>);
+
+impl Revocation {
+    /// Returns once the caller's credential has ended, or its role has changed. On the socket that is never.
+    pub(super) async fn wait(self) -> Problem {
+        match self.0 {
+            Some(watch) => watch.wait().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Revocation {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut http::request::Parts,
+        _: &S,
+    ) -> Result<Self, Infallible> {
+        Ok(Self(parts.extensions.get().cloned()))
+    }
+}
+
+/// Returns the address of a request that has come through the proxy, which replaces a visitor's own header.
+pub(super) fn visitor_address(headers: &HeaderMap) -> Option<IpAddr> {
+    headers.get("x-real-ip")?.to_str().ok()?.parse().ok()
+}
 
 /// Reads a small JSON document, whatever type the request claims for it.
 pub(super) async fn read_json<T: serde::de::DeserializeOwned>(body: Body) -> Answer<T> {

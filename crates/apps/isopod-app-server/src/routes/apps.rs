@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use isopod_app_api::{
-    App, AppHealth, AppList, AppSource, BackupSummary, Caller, Code, ComposeFile, Output, Problem,
+    App, AppList, AppSource, BackupSummary, Caller, Code, ComposeFile, Output, Problem,
     Role, Scope, VariableSummary, WARNING_HEADER,
 };
 use isopod_app_cluster::console::{self, Console};
@@ -213,27 +213,6 @@ pub(super) async fn backups(
     }
 }
 
-/// Judges the applications and the other compose projects of the engine.
-#[utoipa::path(
-    get,
-    path = "/v1/health",
-    params(Selection),
-    responses((status = OK, body = Vec<AppHealth>), (status = "default", body = Problem)),
-)]
-pub(super) async fn health(
-    State(queue): State<Arc<Queue>>,
-    Sender(caller): Sender,
-    Query(Selection { application }): Query<Selection>,
-) -> Answer<Response> {
-    authorize(&caller, Access::Site(&Scope::default()))?;
-    read(&queue, Scope::default(), async move |search| {
-        let mut all = isopod_status::health(search.engine, application.as_deref()).await?;
-        all.retain(|it| covers(&caller.role, &it.name));
-        Ok(all)
-    })
-    .await
-}
-
 async fn list_variables(
     queue: &Queue,
     caller: &Caller,
@@ -251,31 +230,43 @@ async fn list_variables(
 }
 
 /// Answers with the result of `work`, and with its warnings as headers.
-///
-/// It gets a thread and a runtime of its own: the runtimes' futures are not `Send`, and no task of
-/// their clients must outlive the request.
 pub(super) async fn read<T: Serialize>(
     queue: &Queue,
     scope: Scope,
     work: impl AsyncFnOnce(&Search<'_>) -> Result<T> + Send + 'static,
 ) -> Answer<Response> {
-    let machine = queue.machine.clone();
     let warnings = Arc::new(Mutex::new(Vec::new()));
     let collected = Arc::clone(&warnings);
     let receiver = Arc::new(move |_, text: String| lock(&collected).push(text));
 
-    let answered = tokio::task::spawn_blocking(move || -> Result<Response> {
-        let engine = Directories::engine();
-        let search = Search::of(&machine, &engine, &scope)?;
-        let work = console::within(Console { requester: None, receiver }, work(&search));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        Ok(Json(runtime.block_on(Box::pin(work))?).into_response())
+    let answered = compute(queue, scope, async move |search| {
+        let result = console::within(Console { requester: None, receiver }, work(search)).await;
+        Ok(Json(result?).into_response())
     });
-    let mut response = answered.await?.map_err(Refusal::from).into_response();
+    let mut response = answered.await.map_err(Refusal::from).into_response();
 
     for text in lock(&warnings).iter() {
         let value = HeaderValue::from_bytes(text.replace(char::is_control, " ").as_bytes())?;
         response.headers_mut().append(WARNING_HEADER, value);
     }
     Ok(response)
+}
+
+/// Returns the result of `work`.
+///
+/// It gets a thread and a runtime of its own: the runtimes' futures are not `Send`, and no task of
+/// their clients must outlive the request.
+pub(super) async fn compute<T: Send + 'static>(
+    queue: &Queue,
+    scope: Scope,
+    work: impl AsyncFnOnce(&Search<'_>) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let machine = queue.machine.clone();
+    let blocking = move || {
+        let engine = Directories::engine();
+        let search = Search::of(&machine, &engine, &scope)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(Box::pin(work(&search)))
+    };
+    tokio::task::spawn_blocking(blocking).await?
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use axum::{Extension, Json};
 use http::{Method, StatusCode};
 use isopod_app_api::{AuditEntry, AuditLog, AuditQuery, Problem};
 
@@ -21,6 +21,13 @@ pub(super) struct Note {
     pub(super) action: Option<String>,
     pub(super) application: Option<String>,
     pub(super) operation: Option<String>,
+}
+
+impl Note {
+    /// Returns the note of an action, as a part of an answer.
+    pub(super) fn of(action: String) -> Extension<Self> {
+        Extension(Self { action: Some(action), ..Self::default() })
+    }
 }
 
 /// A request as it has arrived.
@@ -41,8 +48,11 @@ impl Visit {
             _ if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => true,
             // The operation that uses them gets an entry.
             ["apps", _, "blobs"] => false,
+            // Anybody can begin one, and it changes nothing.
+            ["sign-in", "begin"] => !status.is_success(),
             ["hooks", _] => status != StatusCode::NO_CONTENT,
-            ["apps", _, "source" | "logs" | "comparison"] => true,
+            ["apps", _, "source" | "logs" | "comparison" | "output" | "terminal"] => true,
+            ["apps", _, "diagnosis"] => true,
             ["apps", _, "images", _] | ["apps", _, "releases", _, "output"] => true,
             // On the socket, every command and every open dashboard reads them.
             ["operations", _, "events"] => address.is_some(),

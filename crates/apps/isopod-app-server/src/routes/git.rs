@@ -137,8 +137,8 @@ pub(super) async fn deliver(
     let request = Request { author: notice.sender, ..Request::new(&application, change) };
     let caller = Caller {
         role: Role::Deployer(vec![name]),
-        is_confined: false,
         name: Some(linked.link.host.to_string()),
+        ..Caller::default()
     };
     let body = serde_json::to_vec(&request)?;
     Ok(start(&queue, &isopod_base::id::full(), &request, &body, caller))

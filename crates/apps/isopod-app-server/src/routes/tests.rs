@@ -1,5 +1,7 @@
 //! The routes without an engine: who may call them, and what the queue accepts.
 
+mod histories;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -12,7 +14,6 @@ use super::*;
 use crate::Machine;
 use crate::operations::Stored;
 use crate::operations::events::Writer;
-use crate::tokens::Tokens;
 
 const ID: &str = "0123456789abcdef";
 
@@ -49,8 +50,11 @@ impl Site {
         Writer::lock(&stored).unwrap().finish(&stored, &Verdict::default()).unwrap();
     }
 
-    fn tokens(&self) -> Tokens {
-        Tokens::of(&self.queue.machine.data_root)
+    /// Adds a token of CI's, and returns the header's value for it.
+    async fn bearer(&self, name: &str, role: Role) -> String {
+        let token = NewToken { name: name.to_owned(), role: Some(role), person: None, days: 1 };
+        let secret = self.queue.registry.call(|people, now| people.add_token(token, now));
+        format!("Bearer {}", secret.await.unwrap())
     }
 
     /// Sends a request as the proxy would, and returns the status.
@@ -91,54 +95,68 @@ async fn every_route_is_called_with_every_role() {
         r#"{"role": {"deployer": ["blog"]}}"#,
         r#"{"role": {"viewer": ["shop"]}}"#,
         r#"{"role": {"deployer": ["shop"]}}"#,
+        r#"{"role": {"member": {"shop": "admin"}}}"#,
         ADMIN,
     ];
     // The index of the first of those roles that may call each route.
     let routes = [
-        ("DELETE /v1/git/{name}", 3),
-        ("DELETE /v1/tokens/{name}", 3),
+        ("DELETE /v1/git/{name}", 4),
+        ("DELETE /v1/people/{name}", 4),
+        ("DELETE /v1/tokens/{name}", 4),
+        ("GET /v1/keys", 4),
+        ("GET /v1/people", 4),
+        ("POST /v1/people/{name}/invitations", 4),
+        ("POST /v1/session/clients", 0),
+        ("PUT /v1/people/{name}", 4),
+        ("PUT /v1/provider", 4),
         ("GET /v1", 0),
         ("GET /v1/apps", 0),
         ("GET /v1/apps/{name}", 1),
         ("GET /v1/apps/{name}/backups", 1),
         ("GET /v1/apps/{name}/checkpoints", 1),
         ("GET /v1/apps/{name}/comparison", 2),
+        ("GET /v1/apps/{name}/diagnosis", 2),
         ("GET /v1/apps/{name}/images", 1),
         ("GET /v1/apps/{name}/images/{id}", 2),
         ("GET /v1/apps/{name}/jobs", 1),
         ("GET /v1/apps/{name}/logs", 2),
+        ("GET /v1/apps/{name}/output", 2),
+        ("GET /v1/apps/{name}/overview", 1),
         ("GET /v1/apps/{name}/previews/variables", 1),
         ("GET /v1/apps/{name}/releases/{number}/output", 2),
         ("GET /v1/apps/{name}/source", 2),
         ("GET /v1/apps/{name}/sources/{digest}", 2),
+        ("GET /v1/apps/{name}/terminal", 3),
         ("GET /v1/apps/{name}/timeline", 1),
         ("GET /v1/apps/{name}/variables", 1),
-        ("GET /v1/audit", 3),
-        ("GET /v1/domain", 3),
-        ("GET /v1/git", 3),
+        ("GET /v1/audit", 4),
+        ("GET /v1/domain", 4),
+        ("GET /v1/git", 4),
         ("GET /v1/health", 0),
         ("GET /v1/operations", 0),
         ("GET /v1/operations/{id}", 2),
         ("GET /v1/operations/{id}/events", 2),
-        ("GET /v1/tokens", 3),
+        ("GET /v1/tokens", 4),
         ("GET /v1/trash", 0),
         ("POST /v1/apps/{name}/blobs", 2),
-        ("POST /v1/apps/{name}/images", 3),
-        ("POST /v1/apps/{name}/timeline", 3),
+        ("POST /v1/apps/{name}/images", 4),
+        ("POST /v1/apps/{name}/timeline", 4),
         ("POST /v1/operations/{id}/cancel", 2),
-        ("POST /v1/tokens", 3),
-        ("PUT /v1/domain", 3),
-        ("PUT /v1/git/{name}", 3),
+        ("POST /v1/tokens", 4),
+        ("PUT /v1/domain", 4),
+        ("PUT /v1/git/{name}", 4),
         ("PUT /v1/operations/{id}", 2),
+        // It ends each token, and so comes last.
+        ("DELETE /v1/session", 0),
     ];
     let site = Site::new();
     site.accept(ID, stop("shop")).unwrap();
     site.finish(ID);
-    let secrets = Vec::from_iter(roles.iter().enumerate().map(|(index, caller)| {
+    let mut secrets = Vec::new();
+    for (index, caller) in roles.iter().enumerate() {
         let role = serde_json::from_str::<Caller>(caller).unwrap().role;
-        let token = NewToken { name: format!("number-{index}"), role, days: 1 };
-        format!("Bearer {}", site.tokens().add(token, Timestamp::now()).unwrap())
-    }));
+        secrets.push(site.bearer(&format!("number-{index}"), role).await);
+    }
 
     let document = serde_json::to_value(router(site.queue.clone()).1).unwrap();
     let mut declared = BTreeSet::new();
@@ -150,7 +168,11 @@ async fn every_route_is_called_with_every_role() {
     // Only a signature opens this one.
     assert!(declared.remove("POST /v1/hooks/{name}"));
     assert_eq!(site.call(ADMIN, "POST /v1/hooks/shop", "{}").await.0, 401);
-    assert_eq!(site.visit(&[("authorization", &secrets[3])], "POST /v1/hooks/shop").await, 401);
+    assert_eq!(site.visit(&[("authorization", &secrets[4])], "POST /v1/hooks/shop").await, 401);
+    for open in ["GET /v1/sign-in", "POST /v1/sign-in/begin", "POST /v1/sign-in/finish"] {
+        assert!(declared.remove(open));
+        assert!(!matches!(site.visit(&[], open).await, 401 | 403), "{open}");
+    }
     assert_eq!(declared, routes.iter().map(|(route, _)| route.to_string()).collect());
 
     for (route, first_allowed) in routes {
@@ -161,6 +183,13 @@ async fn every_route_is_called_with_every_role() {
         }
         let (status, _) = site.call(r#"{"role": "root"}"#, &line, "").await;
         assert_eq!(status, 403, "an unknown role, {line}");
+
+        let sibling = [
+            ("host", "a.example"),
+            ("origin", "https://b.a.example"),
+            ("authorization", &secrets[4]),
+        ];
+        assert_eq!(site.visit(&sibling, &line).await, 403, "another site's page, {line}");
 
         // A token has the same rights, and nothing else gives a visitor any.
         for (index, secret) in secrets.iter().enumerate() {
@@ -183,12 +212,8 @@ async fn the_audit_log_has_changes_downloads_and_refusals_with_their_senders() {
     let site = Site::new();
     site.accept(ID, stop("shop")).unwrap();
     site.finish(ID);
-    let bearer = |name: &str, role: Role| {
-        let token = NewToken { name: name.to_owned(), role, days: 1 };
-        format!("Bearer {}", site.tokens().add(token, Timestamp::now()).unwrap())
-    };
-    let viewer = bearer("eve", Role::Viewer(vec!["shop".into()]));
-    let deployer = bearer("ci", Role::Deployer(vec!["shop".into()]));
+    let viewer = site.bearer("eve", Role::Viewer(vec!["shop".into()])).await;
+    let deployer = site.bearer("ci", Role::Deployer(vec!["shop".into()])).await;
 
     let put = format!("PUT /v1/operations/{ID}");
     for (secret, line) in [
@@ -229,23 +254,57 @@ async fn the_audit_log_has_changes_downloads_and_refusals_with_their_senders() {
 }
 
 #[tokio::test]
-async fn a_stream_breaks_off_once_its_token_is_removed() {
-    let site = Site::new();
-    site.accept(ID, stop("shop")).unwrap();
-    let token = NewToken { name: "ci".to_owned(), role: Role::Admin, days: 1 };
-    let secret = site.tokens().add(token, Timestamp::now()).unwrap();
-    let request = http::Request::get(format!("/v1/operations/{ID}/events"));
-    let request = request.header("authorization", format!("Bearer {secret}")).body(Body::empty());
-    let response = Door::new(site.queue.clone()).answer_visitor(request.unwrap()).await;
-    assert_eq!(response.status(), 200);
+async fn a_stream_breaks_off_once_its_caller_loses_a_right() {
+    let key = json!({"role": {"deployer": ["shop"]}, "key": {"fingerprint": "F", "person": "anna", "issued_s": i64::MAX}});
+    let viewer = r#"{"role": {"viewer": ["shop"]}}"#;
+    for (is_key, line, body, expected) in [
+        (false, "DELETE /v1/tokens/own", "", "does not know this token"),
+        (false, "DELETE /v1/people/anna", "", "does not know this token"),
+        (false, "PUT /v1/people/anna", viewer, "role has changed"),
+        (true, "DELETE /v1/people/anna", "", "this key has ended"),
+        (true, "PUT /v1/people/anna", viewer, "role has changed"),
+    ] {
+        let site = Site::new();
+        site.accept(ID, stop("shop")).unwrap();
+        site.call(ADMIN, "PUT /v1/people/anna", ADMIN).await;
+        let token = r#"{"name": "own", "person": "anna", "days": 1}"#;
+        let token: Value =
+            serde_json::from_str(&site.call(ADMIN, "POST /v1/tokens", token).await.1).unwrap();
 
-    site.tokens().remove("ci").unwrap();
-    let whole = axum::body::to_bytes(response.into_body(), usize::MAX);
-    let error = tokio::time::timeout(std::time::Duration::from_secs(300), whole)
-        .await
-        .unwrap()
-        .unwrap_err();
-    assert!(error.to_string().contains("does not know this token"), "{error}");
+        let request = http::Request::get(format!("/v1/operations/{ID}/events"));
+        let door = Door::new(site.queue.clone());
+        let response = if is_key {
+            door.answer(request.header(CALLER_HEADER, key.to_string()).body(Body::empty()).unwrap())
+                .await
+        } else {
+            let protocols = format!("isopod, isopod.key.{}", token["secret"].as_str().unwrap());
+            let request = request.header("sec-websocket-protocol", protocols);
+            door.answer_visitor(request.body(Body::empty()).unwrap()).await
+        };
+        assert_eq!(response.status(), 200);
+
+        assert_eq!(site.call(ADMIN, line, body).await.0, 200);
+        let whole = axum::body::to_bytes(response.into_body(), usize::MAX);
+        let ended = tokio::time::timeout(std::time::Duration::from_secs(300), whole).await;
+        let error = ended.unwrap().unwrap_err();
+        assert!(error.to_string().contains(expected), "{line}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn damaged_accounts_admit_nobody_and_tell_a_stranger_nothing() {
+    let site = Site::new();
+    let secret = site.bearer("ci", Role::Admin).await;
+    std::fs::write(site.queue.machine.data_root.join(isopod_app::ACCOUNTS_FILE), "{").unwrap();
+
+    for path in ["/v1", "/v1/sign-in"] {
+        let request = http::Request::get(path).header("authorization", &secret).body(Body::empty());
+        let response = Door::new(site.queue.clone()).answer_visitor(request.unwrap()).await;
+        assert_eq!(response.status(), 500);
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        assert!(!String::from_utf8_lossy(&body).contains("accounts.json"), "{body:?}");
+    }
+    assert_eq!(site.call(ADMIN, "GET /v1", "").await.0, 200);
 }
 
 #[test]
@@ -295,8 +354,11 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         let parsed: Request = serde_json::from_value(whole).unwrap();
 
         for (is_confined, expected) in [(false, unconfined), (true, confined)] {
-            let caller =
-                Caller { role: Role::Deployer(vec!["shop".into()]), is_confined, name: None };
+            let caller = Caller {
+                role: Role::Deployer(vec!["shop".into()]),
+                is_confined,
+                ..Caller::default()
+            };
             let is_allowed = authorize(&caller, Access::Change(&parsed)).is_ok();
             assert_eq!(is_allowed, expected, "{request}, confined: {is_confined}");
         }

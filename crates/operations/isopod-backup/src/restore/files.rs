@@ -7,7 +7,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use isopod_client::api::apps::{AUDIT_DIRECTORY, GIT_LINKS_FILE};
+use isopod_client::api::apps::{ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE};
 use isopod_restic::{Difference, Error};
 
 use super::{Outline, Session};
@@ -20,8 +20,8 @@ use crate::settings::config_directory;
 /// The directory of the data root with the proxy's keys and certificates.
 const PROXY: &str = "proxy";
 /// The paths of the data root whose files are never replaced, so that a restore erases no entry of the
-/// audit log, and revives no link that was removed.
-const ACCESS_PATHS: [&str; 2] = [AUDIT_DIRECTORY, GIT_LINKS_FILE];
+/// audit log, and revives no person or link that was removed.
+const ACCESS_PATHS: [&str; 3] = [ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE];
 
 impl Session<'_> {
     /// Describes the restore of data, and returns whether anything must be written.

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use isopod_client::api::apps::{AUDIT_DIRECTORY, GIT_LINKS_FILE, Lookup};
+use isopod_client::api::apps::{ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE, Lookup};
 
 use super::nodes::Elsewhere;
 use super::pod_binds::DeclaredBind;
@@ -377,6 +377,7 @@ impl Inventory {
         if is_engines {
             self.add_existing_path(&data_root.join("proxy"), None);
             self.add_existing_path(&data_root.join("swarm"), None);
+            self.add_existing_path(&data_root.join(ACCOUNTS_FILE), None);
             self.add_existing_path(&data_root.join(GIT_LINKS_FILE), None);
             for month in self.entries_of(&data_root.join(AUDIT_DIRECTORY)) {
                 self.add_existing_path(&month, None);
