@@ -35,6 +35,7 @@ soaks 30 soak/store-seeds
 soaks 30 soak/store-kills
 peers 10 peer/dockerd-client
 peers 60 peer/conformance
+peers 15 peer/conformance-gateway
 END
     for demo in scripts/demo.d/*.sh; do
         echo "demos 10 demo/$(basename "$demo" .sh)"
@@ -71,6 +72,7 @@ run_step() {
             --filter client/networks::scenarios --filter client/rust:: --filter client/python::
         ;;
     peer/conformance) as_root env "PATH=$PATH" scripts/conformance ;;
+    peer/conformance-gateway) as_root env "PATH=$PATH" scripts/conformance gateway ;;
     *) fail "there is no step $1: see scripts/long.sh list" ;;
     esac
 }
