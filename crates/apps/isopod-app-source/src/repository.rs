@@ -77,6 +77,28 @@ impl Repository {
         self.account.write(&hook, &format!("#!/bin/sh\nexec {HOOK_MARK} {name}\n"), 0o700)
     }
 
+    /// Chooses the hash function, `sha1` or `sha256`. Git takes no push from a repository with the
+    /// other, and a server announces its own before it learns the client's.
+    pub fn set_object_format(&self, format: &str) -> Result<()> {
+        ensure!(
+            matches!(format, "sha1" | "sha256"),
+            "invalid object format {format:?}: expected sha1 or sha256"
+        );
+        let present = self.git(&["rev-parse", "--show-object-format"])?;
+        if present == format {
+            return Ok(());
+        }
+
+        let objects = self.git(&["cat-file", "--batch-all-objects", "--batch-check=."])?;
+        ensure!(
+            objects.is_empty(),
+            "{} has commits in {present}: move it away first",
+            self.path.display()
+        );
+        self.git(&["config", "core.repositoryFormatVersion", "1"])?;
+        self.git(&["config", "extensions.objectFormat", format]).map(drop)
+    }
+
     pub(crate) fn settings(&self) -> Result<Settings> {
         let listing = self.git(&["config", "--local", "--list", "--null"])?;
         let own =
@@ -85,6 +107,9 @@ impl Repository {
     }
 
     pub(crate) fn change_settings(&self, old: &Settings, new: &Settings) -> Result<()> {
+        if let Some(format) = new.get("object-format") {
+            self.set_object_format(format)?;
+        }
         for name in old.keys().filter(|name| !new.contains_key(*name)) {
             self.git(&["config", "--unset-all", &format!("{SECTION}{name}")])?;
         }

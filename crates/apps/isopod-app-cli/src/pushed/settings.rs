@@ -17,6 +17,7 @@ pub(super) static FLAGS: &[Flag] = &[
     boolean("cluster", ' ', "Deploy to this machine's cluster from the first push on"),
     text("domain", ' ', "Domain of a repository that has no compose file or Dockerfile"),
     list("file", 'f', "Compose file, relative to the repository's top (repeatable)"),
+    text("object-format", ' ', "Hash function of your repository: sha1 or sha256"),
     typed(
         "preview-days",
         ' ',
@@ -88,7 +89,7 @@ pub(super) fn store(repository: &Path, flags: &Parsed) -> Result<()> {
 
     for name in FLAGS.iter().map(|flag| flag.long).filter(|name| flags.given(name)) {
         let value = match name {
-            "branch" | "domain" => flags.text(name),
+            "branch" | "domain" | "object-format" => flags.text(name),
             "cluster" => flags.on(name).to_string(),
             "file" | "profile" => flags.list(name).join("\n"),
             _ => flags.int(name).unwrap_or_default().to_string(),

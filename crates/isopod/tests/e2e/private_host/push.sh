@@ -142,10 +142,14 @@ fails 'No space' git push "$HOME/full.git" main
 is bad isopod exec full-web-1 cat /www/page
 
 # A push must have the commit that a laptop has deployed without pushing it.
+# This repository names its objects by SHA-256.
 mkdir "$HOME/notes-laptop" && cd "$HOME/notes-laptop" || exit
-git init -q -b main
+git init -q -b main --object-format sha256
 echo '{name: notes, services: {web: {image: demo, stop_signal: SIGKILL, command: sleep 9999}}}' >compose.yaml
-commit first && isopod deploy init notes && git push server:notes main
+commit first
+isopod deploy init notes --object-format sha256
+git push server:notes main
+fails 'has commits in sha256' isopod deploy init notes --object-format sha1
 git checkout -qb hotfix && git commit -q --allow-empty -m hotfix
 isopod up --host ssh://server
 git checkout -q main && git commit -q --allow-empty -m feature
