@@ -144,7 +144,12 @@ impl Webhook {
         if is_discord(&self.url) {
             request = request.header("user-agent", DISCORD_USER_AGENT)?;
         }
-        let short = ellipsis(line, CHAT_CHARACTERS_MAX);
+        // The message gives way, and not the link after it.
+        let surplus = line.chars().count().saturating_sub(CHAT_CHARACTERS_MAX);
+        let message =
+            ellipsis(&alert.message, alert.message.chars().count().saturating_sub(surplus));
+        let short = Alert { message, ..alert.clone() }.line(host);
+        let short = ellipsis(&short, CHAT_CHARACTERS_MAX);
 
         let body = match self.format {
             Format::Json => {
@@ -389,9 +394,23 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_unknown_check_is_a_failure_despite_its_status() {
+    fn discord_gets_its_user_agent_in_both_formats() -> Result<()> {
+        for path in ["", "/slack"] {
+            let webhook =
+                Webhook::new(&format!("https://discord.com/api/webhooks/1/x{path}"), None)?;
+            let request = webhook.message(&Alert::test(), "a", "full")?;
+            assert!(request.headers["user-agent"].as_bytes().starts_with(b"DiscordBot ("));
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_ping_that_was_not_recorded_is_a_failure_despite_its_status() {
         let (result, _) = send(Format::Json, "full", &[("200 OK", "OK (not found)")]);
         assert!(format!("{:#}", result.expect_err("a refusal")).contains("no check"));
+
+        let (result, _) = send(Format::Json, "full", &[("200 OK", "OK (rate limited)")]);
+        assert!(result.expect_err("a refusal").is::<Throttled>());
     }
 
     #[test]

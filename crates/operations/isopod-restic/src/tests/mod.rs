@@ -31,7 +31,7 @@ use crate::{
     Access, Content, Difference, Error, Part, Relay, Repository, Result, Retention, Snapshot,
 };
 
-const SFTP_SERVER: &str = "/usr/lib/openssh/sftp-server";
+pub(crate) const SFTP_SERVER: &str = "/usr/lib/openssh/sftp-server";
 
 /// A folder whose changes fail after a number of them, as after a kill or on a full disk.
 struct Failing {

@@ -406,6 +406,7 @@ fn ended_at_login(status: std::process::ExitStatus) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::SFTP_SERVER;
 
     #[test]
     fn a_shell_that_greets_is_named() {
@@ -415,5 +416,25 @@ mod tests {
             Connection::open(server, "/").err().map(|it| it.to_string()),
             Some(GREETING.into())
         );
+    }
+
+    #[test]
+    fn a_listed_directory_that_is_not_found_is_not_empty() -> io::Result<()> {
+        if !std::path::Path::new(SFTP_SERVER).exists() {
+            isopod_testkit::skip("an SFTP listing", "needs OpenSSH's sftp-server");
+            return Ok(());
+        }
+        let root = tempfile::tempdir()?;
+        let server = Connection::open(Command::new(SFTP_SERVER), &root.path().to_string_lossy())?;
+        assert_eq!(server.list("data")?, []);
+
+        let mut directory = FileAttributes::empty();
+        directory.set_dir(true);
+        let listing = server.collect_files("data", vec![File::new("00", directory)]);
+        assert_eq!(
+            listing.expect_err("a contradiction").to_string(),
+            "the server lists data/00, but does not find it"
+        );
+        Ok(())
     }
 }

@@ -183,12 +183,13 @@ fn route53_keeps_the_other_values_of_a_name() {
 }
 
 #[test]
-fn an_update_is_repeated_after_servfail() {
+fn an_update_is_repeated_after_servfail_or_notimp() {
     const SERVFAIL: u8 = 2;
+    const NOTIMP: u8 = 4;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = listener.local_addr().unwrap();
     std::thread::spawn(move || {
-        for code in [SERVFAIL, 0] {
+        for code in [SERVFAIL, NOTIMP, 0] {
             let mut stream = listener.accept().unwrap().0;
             let mut length = [0; 2];
             stream.read_exact(&mut length).unwrap();
