@@ -11,13 +11,18 @@
 kind=$2
 check_flags=(--files 5)
 
+# change_firewall OPTION...: firewall-cmd waits for 25 seconds, which an emulated firewalld may exceed.
+change_firewall() {
+    patiently on a firewall-cmd --permanent "$@"
+    patiently on a firewall-cmd "$@"
+}
+
 if [ "$kind" = firewalld ]; then
     host_arguments() { echo "ip=$(address a)::192.0.2.254:24::eth0:off:1450 nameserver=$(hosts address internet)"; }
     configure_server() {
         command on a ip link set guest mtu 1450
-        on a sh -ec 'ln -s /usr/lib/cargo/bin/sudo /usr/local/bin
-            firewall-cmd --permanent --add-service=https; firewall-cmd --permanent --add-service=http; firewall-cmd --reload
-            ip link show eth0 | grep "mtu 1450"'
+        on a sh -ec 'ln -s /usr/lib/cargo/bin/sudo /usr/local/bin; ip link show eth0 | grep "mtu 1450"'
+        change_firewall --add-service={http,https}
         on laptop ssh me@a sudo --version 2>&1 | grep sudo-rs
     }
 else
@@ -70,9 +75,10 @@ reach_outside() {
 
 # `status` names the firewall that closes the site, and its advice opens it.
 close_ports() {
-    on a sh -ec 'for service in http https; do firewall-cmd --permanent --remove-service=$service; done; firewall-cmd --reload'
+    change_firewall --remove-service={http,https}
     patiently advises
-    on a sh -c "$(sed -n 's/.*`\(firewall-cmd .*\)`.*/\1/p' report | head -n 1)"
+    if serves; then false; fi
+    patiently on a sh -c "$(sed -n 's/.*`\(firewall-cmd .*\)`.*/\1/p' report | head -n 1)"
     patiently serves
 }
 
