@@ -59,6 +59,32 @@ cp -RT crates/testkit/isopod-cluster-suite/pods/cri-recorder "$operators/cri-rec
 CGO_ENABLED=0 go -C "$operators/cri-recorder" build -mod=mod -o "$operators/bin/" .
 export PATH="$PATH:$operators/bin:$operators/venv/bin"
 
+# rclone's volume plugin, with only the backend for local files.
+need fuse3
+export ISOPOD_RCLONE="$target/rclone"
+if [ ! -e "$ISOPOD_RCLONE/config.json" ]; then
+    note "installing: rclone's volume plugin"
+    module=github.com/rclone/rclone
+    rm -rf "$ISOPOD_RCLONE"
+    mkdir -p "$ISOPOD_RCLONE/source"
+    cat >"$ISOPOD_RCLONE/source/main.go" <<END
+package main
+
+import (
+	_ "$module/backend/local"
+	"$module/cmd"
+	_ "$module/cmd/mount"
+	_ "$module/cmd/serve/docker"
+)
+
+func main() { cmd.Main() }
+END
+    go -C "$ISOPOD_RCLONE/source" mod init rclone
+    go -C "$ISOPOD_RCLONE/source" mod edit -require $module@v1.76.1
+    CGO_ENABLED=0 go -C "$ISOPOD_RCLONE/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' -o ../rclone .
+    cp "$(go env GOMODCACHE)/$module@v1.76.1/contrib/docker-plugin/managed/config.json" "$ISOPOD_RCLONE"
+fi
+
 # Two major versions of PostgreSQL, for the upgrade from one to the other.
 export ISOPOD_POSTGRESQL="$target/postgresql"
 for major in 16 18; do

@@ -206,3 +206,40 @@ fn volumes_and_logs_outlive_the_engine_the_plugin_and_the_host() {
     it.check("docker volume ls -q; docker rm short; docker stop -t 0 app", "app");
     it.check("docker rm app; docker volume rm data; docker plugin disable test", "test");
 }
+
+mod peers {
+    use super::*;
+
+    /// rclone's plugin with its own `config.json`. Its volumes are FUSE mounts, which its process serves.
+    #[test]
+    fn rclones_volumes_outlive_the_engine_and_the_plugin() {
+        if std::env::var_os("ISOPOD_RCLONE").is_none() {
+            return skip("needs ISOPOD_RCLONE: run scripts/test --peers");
+        }
+        let Some(mut it) = Plugins::start("docker") else { return };
+        it.check("prepare_rclone; publish latest; mkdir -p config/files cache", "");
+        let install = "docker plugin install --grant-all-permissions --alias rclone";
+        let settings = "config.source=$PWD/config cache.source=$PWD/cache";
+        it.check(&format!("{install} 127.0.0.1:5000/test {settings} >/dev/null"), "");
+        it.check("docker volume create -d rclone -o remote=/data/config/files data", "data");
+        it.check("docker run -d --name app --network none -v data:/v bb sleep 9999", "");
+        it.check("docker exec app awk '$2 == \"/v\" { print $3 }' /proc/mounts", "fuse.rclone");
+
+        let write = |word: &str| format!("docker exec app sh -c 'echo {word} >/v/{word}'");
+        let read = "docker run --rm --network none -v data:/v bb sh -c 'cat /v/*' | xargs echo :";
+        it.check(&format!("{}; await 'grep a config/files/a'", write("a")), "");
+
+        it.fixture.daemon.crash(&it.fixture.network);
+        it.check(&format!("{}; {read}", write("b")), ": a b");
+
+        // The plugin finds its volumes and their users in its own state.
+        it.check("docker stop -t 0 app; docker plugin disable -f rclone", "rclone");
+        it.fixture.daemon.crash(&it.fixture.network);
+        it.check("docker plugin enable rclone; docker start app", "app");
+        it.check(&format!("{}; {read}", write("c")), ": a b c");
+
+        it.check("docker rm -f app; docker volume rm data; docker plugin disable rclone", "rclone");
+        it.check("docker plugin rm rclone; cat config/files/* | xargs echo :", ": a b c");
+        it.fixture.daemon.await_empty("run/plugins");
+    }
+}

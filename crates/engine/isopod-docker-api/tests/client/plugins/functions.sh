@@ -22,6 +22,15 @@ prepare() {
 END
 }
 
+# prepare_rclone: writes the directory `plugin` as rclone's Dockerfile does, with the host's fusermount3.
+prepare_rclone() {
+    for name in data/config data/cache etc mnt usr/bin; do mkdir -p plugin/rootfs/$name; done
+    cp "$ISOPOD_RCLONE/config.json" plugin
+    cp "$ISOPOD_RCLONE/rclone" /usr/bin/fusermount3 plugin/rootfs/usr/bin
+    ldd /usr/bin/fusermount3 | grep -o '/[^ ]*' | xargs cp --parents -t plugin/rootfs
+    echo root:x:0:0::/root: >plugin/rootfs/etc/passwd
+}
+
 # publish TAG: pushes the directory `plugin` as 127.0.0.1:5000/test:TAG.
 publish() {
     tar -C plugin/rootfs -czf layer .
