@@ -14,7 +14,8 @@ const SKIPPED: [&str; 7] =
     [".git", ".venv", "venv", "node_modules", "target", "__pycache__", ".next"];
 /// Of this directory, only the files at its top say anything about the project.
 const VENDORED: &str = "vendor";
-const DEPTH_MAX: usize = 4;
+/// Deep enough for the packages of Java.
+const DEPTH_MAX: usize = 8;
 /// The listing ends with the directory that exceeds this. Files near the top come first.
 const FILES_MAX: usize = 20_000;
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -60,18 +61,20 @@ impl Repository {
         self.files.iter().any(|file| file == path)
     }
 
+    pub(crate) fn size_bytes(&self, path: &str) -> Result<u64> {
+        Ok(self.root.join(path).metadata().with_context(|| cannot_read(path))?.len())
+    }
+
     /// Returns the text of a file, if that is in the listing.
     pub(crate) fn text(&self, path: &str) -> Result<Option<String>> {
         if !self.has(path) {
             return Ok(None);
         }
-        let full = self.root.join(path);
-        let failure = || format!("cannot read {path}");
-        let size_bytes = full.metadata().with_context(failure)?.len();
+        let size_bytes = self.size_bytes(path)?;
         ensure!(size_bytes <= FILE_BYTES_MAX, "{path} is over {} MiB", FILE_BYTES_MAX >> 20);
 
         // Old source files may be in Latin-1, which changes none of the words that are searched for.
-        let bytes = fs::read(&full).with_context(failure)?;
+        let bytes = fs::read(self.root.join(path)).with_context(|| cannot_read(path))?;
         let text = isopod_base::text::decode(&bytes).unwrap_or(String::from_utf8_lossy(&bytes));
         Ok(Some(text.replace("\r\n", "\n")))
     }
@@ -85,6 +88,10 @@ impl Repository {
         let document = text.parse::<toml_edit::DocumentMut>();
         Ok(from_item(document.with_context(|| path.to_owned())?.as_item()))
     }
+}
+
+fn cannot_read(path: &str) -> String {
+    format!("cannot read {path}")
 }
 
 fn list(directory: &Path) -> std::io::Result<Vec<(String, fs::FileType)>> {

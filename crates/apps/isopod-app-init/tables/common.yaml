@@ -1,5 +1,24 @@
 # The rules that follow a language's own.
-- {if: not .own_dockerfile, set: {port: '8000'}}
+# A program that ignores PORT has its port in its settings, in the default of a flag, or at least in its README.
+- if: &port_is_open and .guessed_port (not .port)
+  source: '.*\.(?:ya?ml|toml|json|conf|ini|properties)|\.env\..*'
+  match: '(?im)^\s*"?(?:(?:app|http|listen|server|web)[._]?)?port"?\s*[:=]\s*"?(\d{4,5})\b'
+  except: &other_ports '25|443|465|587|1025|2525|3306|5432|5672|6379|9200|11211|27017'
+  as: port
+- if: *port_is_open
+  source: '.*'
+  match: '(?:\b(?:(?i:(?:default|http|listen|server)_?)?(?:[pP]ort|PORT)\b|"(?:addr|listen)")[^\n\d]{0,60}?["= (:](?:[\d.]{7,9}:)?)(80|\d{4,5})\b'
+  except: *other_ports
+  as: port
+- {if: *port_is_open, file: '(?i:readme.*)', match: 'http://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d{2,5})', as: port}
+- if: *port_is_open
+  note: 'the source names no port: unless the program listens on {{or .usual_port "8000"}}, pass --port'
+- {if: not .own_dockerfile, set: {port: '{{or .usual_port "8000"}}'}}
+- if: and .loopback .web (not .own_dockerfile)
+  set: {inner_port: '{{.port}}', check: "bash -c ': </dev/tcp/localhost/{{.port}}'"}
+  replace: {port: '{{if eq .port "8000"}}8001{{else}}8000{{end}}'}
+  add: {packages: socat}
+  note: '{{.loopback}} listens on 127.0.0.1, so the image has a relay, through which visitors reach it'
 - if: and .site (not .own_dockerfile)
   set: {check: 'wget -q --spider http://127.0.0.1:{{.port}}/.health'}
 # A bare connection logs nothing, whichever hosts and paths the program accepts. The container's own
@@ -19,11 +38,42 @@
   volumes: {files: /app/data}
   note: 'the directory `data` becomes the volume `files`, which later releases leave as it is'
 - {if: .writes_data, file: '\.gitignore', match: *ignores_data, add: {ignored: 'data/* !data/.htaccess'}}
-- if: .guessed_port
-  note: 'the source names no port: unless the program listens on {{.port}}, pass --port'
+- {if: &is_program not (or .site .own_dockerfile .django), file: '\.gitignore', match: '(?m)^/?((?:public/|static/)?uploads?)(?:/\**)?\s*$', as: uploads}
+- {if: *is_program, file: '((?:public/|static/)?uploads?)/\.(?:gitkeep|keep|gitignore)', as: uploads}
+- {if: and (eq .language "PHP") (not .own_dockerfile), file: '\.gitignore', match: '(?m)^/?(content)/\*\s*$', as: uploads}
+- if: .uploads
+  volumes: {uploads: '/app/{{.uploads}}'}
+  note: 'the directory `{{.uploads}}` becomes the volume `uploads`, which later releases leave as it is'
+# Keys that only the program itself needs to know. Rack wants 64 characters.
+- if: not (or .site .django .symfony .laravel)
+  reads: '(?:(?:ACCESS_TOKEN|APP|AUTH|BETTER_AUTH|COOKIE|CSRF|FLASK|JWT|PAYLOAD|REFRESH_TOKEN|SESSION|TOKEN)_)?SECRET(?:_KEY)?'
+  each: true
+  passwords: ['{{.it}}']
+  environment: {'{{.it}}': '{{printf "${%s:?}" .it}}{{if eq .language "Ruby"}}{{printf "${%s:?}" .it}}{{end}}'}
 - if: and .postgres .mysql
   note: the dependencies allow PostgreSQL and MySQL, and the project has the first
 - file: '\.env\.(?:example|sample|template|dist)'
   note: '{{.path}} lists variables: store those that production needs with `isopod env set`'
-- if: .unknown_sqlite
+
+# An SQLite file belongs into a volume. A variable leads the program there, or else a link at each place that its source may mean.
+- {if: or .postgres .mysql .mariadb, replace: {unknown_sqlite: ''}}
+- if: and .unknown_sqlite .sqlite_url (not .own_dockerfile)
+  reads: '(?:SQLALCHEMY_)?DATABASE_UR[IL]'
+  each: true
+  mark: moves_sqlite
+  environment: {'{{.it}}': '{{.sqlite_url}}'}
+- if: &has_fixed_path and .unknown_sqlite (not .moves_sqlite) (not .own_dockerfile)
+  source: '.*'
+  match: '["''](?:(?:jdbc:)?sqlite3?:(?://)?|file:)?\.?/?(\w[\w/-]*\.(?:db|sqlite3?))["''?]'
+  each: true
+  add: {sqlite_files: '{{.it}}{{if .has_instance}} instance/{{.it}}{{end}}{{if ne (directory .path) "."}}{{if eq .language "Python" "Node" "PHP"}} {{directory .path}}/{{.it}}{{end}}{{end}}'}
+- if: *has_fixed_path
+  source: '.*\.(?:ya?ml|properties)'
+  match: '(?m)[: ](?:\./)?(\w[\w/-]*\.(?:db|sqlite3?))$'
+  each: true
+  add: {sqlite_files: '{{.it}}'}
+- {if: or .moves_sqlite .sqlite_files, mark: sqlite, volumes: {data: /data}}
+- if: .sqlite_files
+  note: 'SQLite files are kept in the volume `data`, if the program opens them as {{join .sqlite_files " or "}}'
+- if: and .unknown_sqlite (not .moves_sqlite) (not .sqlite_files)
   note: 'each release deletes an SQLite file outside a volume: move it into one, or run `isopod init --add postgres`'

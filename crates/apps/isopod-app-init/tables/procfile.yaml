@@ -1,3 +1,4 @@
 # The rules that come before a language's own. src/generate/rule.rs describes the keys.
 - {text: '{{.web}}', match: '(?:--port[ =]|\s-p ?|(?:0\.0\.0\.0|\]|[ =]):|PORT=)(\d{2,5})\b', as: port}
 - {text: '{{.web}}', match: 'migrat|db upgrade|db:prepare|alembic', mark: migrates_at_start}
+- {source: '.*', match: '["''.{]PORT\b', mark: reads_port}

@@ -16,7 +16,8 @@ pub(super) fn node(repository: &Repository) -> Result<Vec<String>> {
     Ok(keys(&manifest["dependencies"]).chain(tools).collect())
 }
 
-/// Lists a package with extras also as `NAME[EXTRA]`.
+/// Lists a package with extras also as `NAME[EXTRA]`. If no manifest names any, it lists the modules
+/// that the files at the top import.
 pub(super) fn python(repository: &Repository) -> Result<Vec<String>> {
     let project = repository.document("pyproject.toml")?;
     let mut requirements = Vec::from_iter(strings(&project["project"]["dependencies"]));
@@ -37,6 +38,14 @@ pub(super) fn python(repository: &Repository) -> Result<Vec<String>> {
                 }
                 None => requirements.push(line.to_owned()),
             }
+        }
+    }
+
+    if requirements.is_empty() {
+        let import = pattern(r"(?m)^(?:from|import) +(\w+)");
+        for path in repository.files.iter().filter(|it| it.ends_with(".py") && !it.contains('/')) {
+            let text = repository.text(path)?.unwrap_or_default();
+            requirements.extend(import.captures_iter(&text).map(|parts| parts[1].to_owned()));
         }
     }
 
@@ -72,6 +81,12 @@ pub(super) fn ruby(repository: &Repository) -> Result<Vec<String>> {
         } else if !is_for_development && !blocks.contains(&true) {
             names.extend(gem.captures(line).map(|parts| parts[1].to_owned()));
         }
+    }
+
+    let specified = pattern(r#"add_(?:runtime_)?dependency[ (]+["']([\w-]+)"#);
+    for path in repository.files.iter().filter(|it| it.ends_with(".gemspec") && !it.contains('/')) {
+        let text = repository.text(path)?.unwrap_or_default();
+        names.extend(specified.captures_iter(&text).map(|parts| parts[1].to_owned()));
     }
     Ok(names)
 }
@@ -111,7 +126,13 @@ pub(super) fn rust(repository: &Repository) -> Result<Vec<String>> {
 
 /// Lists the artifacts without their groups.
 pub(super) fn java(repository: &Repository) -> Result<Vec<String>> {
-    if let Some(text) = repository.text("pom.xml")? {
+    if let Some(mut text) = repository.text("pom.xml")? {
+        let modules = pattern(r"<module>([\w/-]+)<");
+        let paths =
+            Vec::from_iter(modules.captures_iter(&text).map(|it| format!("{}/pom.xml", &it[1])));
+        for path in paths {
+            text += &repository.text(&path)?.unwrap_or_default();
+        }
         let text = pattern("(?s)<!--.*?-->").replace_all(&text, "");
         let artifact = pattern(r"<artifactId>\s*([\w.-]+)");
         let elements = text.split("<dependency>").map(|it| it.split("</dependency>").next());

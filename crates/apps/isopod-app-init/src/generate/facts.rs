@@ -58,6 +58,8 @@ struct Data<'a> {
     services: Vec<Process<'a>>,
     /// All commands, one a line.
     commands: String,
+    /// The variables as `NAME=VALUE`, for a step of the build that loads the program's settings.
+    placeholders: Vec<String>,
 }
 
 impl Facts {
@@ -65,7 +67,8 @@ impl Facts {
     pub(super) fn new() -> Self {
         let mut facts = Self::default();
         let (values, lists) = declared_names();
-        let given = ["language", "domain", "own_dockerfile", "web_command", "path", "it"];
+        let given =
+            ["language", "domain", "own_dockerfile", "web_command", "context", "path", "it"];
         let values = values.iter().map(String::as_str).chain(given);
         facts.values.extend(values.map(|name| (name.to_owned(), String::new())));
         facts.lists.extend(lists.iter().map(|name| (name.clone(), Vec::new())));
@@ -148,8 +151,17 @@ impl Facts {
             awaits_release: release.is_some() && name != "release",
             starts_first: can_overlap && name == "web",
         });
-        Data { facts: self, services: services.collect(), commands }
+        let placeholders = self.environment.iter().map(placeholder).collect();
+        Data { facts: self, services: services.collect(), commands, placeholders }
     }
+}
+
+/// Returns an assignment for a shell, with `build` for each secret and for a value that needs quotes.
+fn placeholder((name, value): (&String, &String)) -> String {
+    static SECRET: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$\{\w+:\?\}"));
+    let value = SECRET.replace_all(value, "build");
+    let is_plain = value.chars().all(|it| it.is_ascii_alphanumeric() || "_.:/@+-=?".contains(it));
+    format!("{name}={}", if is_plain { &*value } else { "build" })
 }
 
 /// Makes a template's function of one that takes one text.

@@ -5,10 +5,11 @@ mod facts;
 mod heroku;
 mod rule;
 mod shell;
+mod sources;
 mod table;
 mod version;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -26,6 +27,9 @@ use crate::repository::Repository;
 
 const SQL_DATABASES: [&str; 3] = ["postgres", "mysql", "mariadb"];
 const DEFAULT_PORT: &str = "8000";
+/// A pattern for the directories that have no project's main program.
+const SIDE_DIRECTORIES: &str =
+    r"[._].*|docs?|examples?|samples?|demos?|tests?|e2e|scripts?|tools?|vendor|templates?";
 
 /// The error for a domain if the repository's own Dockerfile does not say where to send its visitors.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +58,8 @@ pub(crate) struct Database {
 
 /// Returns the files that make a directory a project, or `None` if its language is unknown and it
 /// has no Dockerfile. The files that it has are kept, but a compose file is not read, and a
-/// .dockerignore is extended for a generated Dockerfile.
+/// .dockerignore is extended for a generated Dockerfile. If the top has nothing to run, the only
+/// subdirectory that has is built.
 ///
 /// # Errors
 /// A file is unreadable or invalid, the options are, or the source shows no way to start it.
@@ -65,7 +70,14 @@ pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject
     ensure!(sql.count() <= 1, "a project has one DATABASE_URL: add one SQL database");
 
     let repository = Repository::open(directory)?;
-    let given = given_facts(&repository, options)?;
+    let context = find_context(directory, &repository, options)?;
+    let repository = match &context {
+        Some(name) => Repository::open(&directory.join(name))?,
+        None => repository,
+    };
+
+    let mut given = given_facts(&repository, options)?;
+    given.set("context", context.as_deref().unwrap_or_default());
     let Some((language, evidence, mut facts)) = identify(&repository, &given)? else {
         return Ok(None);
     };
@@ -86,6 +98,36 @@ pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject
     rule::apply(DATABASE_RULES, &evidence, &mut facts)?;
     settle_processes(&repository, &given, &mut facts)?;
     render(&repository, language, facts).map(Some)
+}
+
+/// Returns the subdirectory that has the application, unless the top has one.
+fn find_context(directory: &Path, top: &Repository, options: &Options) -> Result<Option<String>> {
+    let examine = |repository: &Repository| -> Result<Option<Facts>> {
+        let given = given_facts(repository, options)?;
+        let facts = identify(repository, &given)?.map(|(_, _, facts)| facts);
+        Ok(facts.filter(|facts| is_runnable(facts) || !given.processes.is_empty()))
+    };
+    if top.has("Procfile") || examine(top)?.is_some() {
+        return Ok(None);
+    }
+
+    let is_plain = whole(r"[\w.-]+");
+    let is_aside = whole(SIDE_DIRECTORIES);
+    let names = BTreeSet::from_iter(top.files.iter().filter_map(|it| Some(it.split_once('/')?.0)));
+    let mut found = Vec::new();
+    for name in names.into_iter().filter(|it| is_plain.is_match(it) && !is_aside.is_match(it)) {
+        let facts = examine(&Repository::open(&directory.join(name))?).context(name.to_owned())?;
+        // A lone index.html is as likely a program's template as a site.
+        if facts.is_some_and(|facts| !facts.has("serves_source")) {
+            found.push(name);
+        }
+    }
+    ensure!(
+        found.len() <= 1,
+        "these directories each have an application: {}. Run `isopod init DIR` for each that you deploy",
+        found.join(", ")
+    );
+    Ok(found.pop().map(str::to_owned))
 }
 
 /// Returns a database's service, and its variables in the form that the directory's framework reads.
@@ -145,7 +187,10 @@ fn identify<'a>(
 
     let mut first = None;
     for language in languages {
-        let evidence = Evidence { repository, dependencies: (language.dependencies)(repository)? };
+        let dependencies = (language.dependencies)(repository)?;
+        let sources = sources::list(repository)?;
+        let variables = sources::variables(repository, &sources)?;
+        let evidence = Evidence { repository, dependencies, sources, variables };
         let mut facts = given.clone();
         facts.set("language", language.name);
         for table in [PROCFILE_RULES].iter().chain(language.rules) {
@@ -242,6 +287,8 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     }
 
     let compose = facts.render_part("compose")?;
+    let prefix =
+        if facts.has("context") { format!("{}/", facts.get("context")) } else { String::new() };
     let mut notes = facts.notes;
     let ignored = match others.get(IGNORE_FILE) {
         Some(generated) => generated.clone(),
@@ -256,6 +303,7 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     }
 
     let origin = if is_own { UNKNOWN.name } else { language.name }.to_owned();
+    let others = others.into_iter().map(|(path, text)| (format!("{prefix}{path}"), text)).collect();
     Ok(NewProject { origin, compose, others, notes })
 }
 
@@ -275,7 +323,9 @@ fn own_ignore_rules(
     let copies = dockerfile.lines().filter(|line| line.starts_with("COPY "));
     let copied = Vec::from_iter(copies.flat_map(str::split_whitespace));
     let marker = whole(language.marker);
-    let is_needed = |path: &&String| copied.contains(&path.as_str()) || marker.is_match(path);
+    // Any script shows PHP, and an ignored one may have passwords.
+    let is_manifest = |path: &str| marker.is_match(path) && !path.ends_with(".php");
+    let is_needed = |path: &&String| copied.contains(&path.as_str()) || is_manifest(path);
 
     let mut rules = format!("\n# The repository's own rules\n{}\n", text.trim_end());
     for path in repository.files.iter().filter(is_needed).filter(|path| list.excludes(path)) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use anyhow::{Result, bail};
+use regex_lite::Regex;
 use serde::Deserialize;
 
 use super::facts::Facts;
@@ -26,6 +27,10 @@ struct Rule {
     uses: Option<String>,
     /// A pattern for the whole path of a file.
     file: Option<String>,
+    /// Like `file`, for the program's own code and settings.
+    source: Option<String>,
+    /// A pattern for the whole name of an environment variable that those read.
+    reads: Option<String>,
     /// A JSON pointer to the value in that file that is examined, in place of its text.
     key: Option<String>,
     /// A template for the text that is examined, in place of a file's.
@@ -74,6 +79,8 @@ struct Match {
 pub(super) struct Evidence<'a> {
     pub(super) repository: &'a Repository,
     pub(super) dependencies: Vec<String>,
+    pub(super) sources: Vec<String>,
+    pub(super) variables: Vec<String>,
 }
 
 /// Applies a table's rules in their order.
@@ -115,18 +122,24 @@ impl Rule {
             return Ok(Vec::new());
         }
 
-        let mut matches = match &self.uses {
-            Some(name) => captures(name, &evidence.dependencies),
-            None => vec![Match::default()],
-        };
-        if let Some(path) = self.file.as_ref().filter(|_| !matches.is_empty()) {
-            matches = captures(path, &evidence.repository.files);
+        // Each of these tests must pass, and the last gives the matches.
+        let mut matches = vec![Match::default()];
+        for (test, names) in [
+            (&self.uses, &evidence.dependencies),
+            (&self.reads, &evidence.variables),
+            (&self.file, &evidence.repository.files),
+            (&self.source, &evidence.sources),
+        ] {
+            if let Some(name) = test.as_ref().filter(|_| !matches.is_empty()) {
+                matches = captures(name, names);
+            }
         }
 
+        let content = self.content.as_deref().filter(|_| !matches.is_empty()).map(pattern);
         let exception = self.except.as_deref().map(whole);
         let mut passed = Vec::new();
         for candidate in matches {
-            passed.extend(self.examine(candidate, evidence.repository, facts)?);
+            passed.extend(self.examine(candidate, content.as_ref(), evidence.repository, facts)?);
             passed.retain(|found| !exception.as_ref().is_some_and(|it| it.is_match(&found.it)));
             if !self.each && !passed.is_empty() {
                 passed.truncate(1);
@@ -137,7 +150,13 @@ impl Rule {
     }
 
     /// Applies the tests of a text: `key`, `text` and `match`.
-    fn examine(&self, found: Match, repository: &Repository, facts: &Facts) -> Result<Vec<Match>> {
+    fn examine(
+        &self,
+        found: Match,
+        content: Option<&Regex>,
+        repository: &Repository,
+        facts: &Facts,
+    ) -> Result<Vec<Match>> {
         let Match { path, mut it } = found;
         let text = if let Some(key) = &self.key {
             let document = repository.document(&path)?;
@@ -147,18 +166,18 @@ impl Rule {
         } else if let Some(template) = &self.text {
             it = facts.render(template)?;
             it.clone()
-        } else if self.content.is_some() {
+        } else if content.is_some() {
             repository.text(&path)?.unwrap_or_default()
         } else {
             String::new()
         };
 
-        let Some(content) = &self.content else { return Ok(vec![Match { path, it }]) };
+        let Some(content) = content else { return Ok(vec![Match { path, it }]) };
         let to_match = |parts: regex_lite::Captures<'_>| Match {
             path: path.clone(),
             it: parts.get(1).map_or(it.as_str(), |group| group.as_str()).to_owned(),
         };
-        Ok(pattern(content).captures_iter(&text).map(to_match).collect())
+        Ok(content.captures_iter(&text).map(to_match).collect())
     }
 
     fn take_effect(&self, it: &str, facts: &mut Facts) -> Result<()> {
@@ -178,8 +197,11 @@ impl Rule {
         }
 
         facts.environment.extend(render(&self.environment, facts)?);
-        self.passwords.iter().for_each(|name| push_new(&mut facts.passwords, name));
-        facts.volumes.extend(self.volumes.clone());
+        for name in &self.passwords {
+            let name = facts.render(name)?;
+            push_new(&mut facts.passwords, &name);
+        }
+        facts.volumes.extend(render(&self.volumes, facts)?);
         facts.files.extend(render(&self.files, facts)?);
         for (name, command) in render(&self.processes, facts)? {
             facts.processes.entry(name).or_insert(command);
@@ -220,7 +242,8 @@ mod tests {
     #[test]
     fn every_pattern_and_template_of_the_tables_is_valid() {
         for rule in table::all_rules().flat_map(parse) {
-            let patterns = [&rule.uses, &rule.file, &rule.content, &rule.except];
+            let patterns =
+                [&rule.uses, &rule.reads, &rule.file, &rule.source, &rule.content, &rule.except];
             patterns.into_iter().flatten().for_each(|it| drop(pattern(it)));
 
             let mut facts = Facts::new();

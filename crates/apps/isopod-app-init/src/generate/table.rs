@@ -33,7 +33,7 @@ pub(super) const DATABASE_RULES: &str = table!("databases.yaml");
 pub(super) const LANGUAGES: [Language; 8] = [
     Language {
         name: "PHP",
-        marker: r"composer\.json|(?:\w+/)?index\.php",
+        marker: r"composer\.json|(?:\w+/)?index\.php|[\w-]+\.php",
         programs: "php",
         dependencies: dependencies::php,
         rules: &[JAVASCRIPT_RULES, table!("languages/php.yaml")],
@@ -41,7 +41,7 @@ pub(super) const LANGUAGES: [Language; 8] = [
     },
     Language {
         name: "Ruby",
-        marker: "Gemfile",
+        marker: r"Gemfile|_layouts/\w+\.html",
         programs: "bundle|ruby|rails|puma|rackup",
         dependencies: dependencies::ruby,
         rules: &[JAVASCRIPT_RULES, table!("languages/ruby.yaml")],
@@ -49,7 +49,7 @@ pub(super) const LANGUAGES: [Language; 8] = [
     },
     Language {
         name: "Python",
-        marker: r"requirements(?:/prod(?:uction)?)?\.txt|pyproject\.toml|Pipfile|setup\.py",
+        marker: r"requirements(?:/prod(?:uction)?)?\.txt|pyproject\.toml|Pipfile|(?:setup|manage|app|main)\.py",
         programs: "python3?|gunicorn|uvicorn|daphne|flask|streamlit",
         dependencies: dependencies::python,
         rules: &[table!("languages/python.yaml")],
@@ -57,10 +57,10 @@ pub(super) const LANGUAGES: [Language; 8] = [
     },
     Language {
         name: "Go",
-        marker: r"go\.mod",
+        marker: r"go\.mod|main\.go",
         programs: "go",
         dependencies: dependencies::go,
-        rules: &[table!("languages/go.yaml")],
+        rules: &[JAVASCRIPT_RULES, table!("languages/go.yaml")],
         dockerfile: table!("languages/go.Dockerfile"),
     },
     Language {
@@ -68,7 +68,7 @@ pub(super) const LANGUAGES: [Language; 8] = [
         marker: r"Cargo\.toml",
         programs: "target/release",
         dependencies: dependencies::rust,
-        rules: &[table!("languages/rust.yaml")],
+        rules: &[JAVASCRIPT_RULES, table!("languages/rust.yaml")],
         dockerfile: table!("languages/rust.Dockerfile"),
     },
     Language {
@@ -111,10 +111,12 @@ pub(super) const UNKNOWN: Language = Language {
 pub const DATABASES: [&str; 5] = ["postgres", "mysql", "mariadb", "mongo", "redis"];
 
 /// The templates that rules and other templates refer to by name.
-pub(super) const PARTS: [(&str, &str); 14] = [
+pub(super) const PARTS: [(&str, &str); 16] = [
+    ("assets", table!("parts/assets.Dockerfile")),
     ("compose", table!("parts/compose.yaml")),
     ("django", table!("parts/production_settings.py")),
     ("dockerignore", table!("parts/dockerignore")),
+    ("gemfile", table!("parts/Gemfile")),
     ("javascript", table!("parts/javascript.Dockerfile")),
     ("nginx", table!("parts/nginx.Dockerfile")),
     ("node", table!("parts/node.Dockerfile")),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::suggest;
@@ -15,6 +16,9 @@ const PUBLIC: [(&str, &str); 2] = [
 ];
 /// The directories in which those repositories keep their templates.
 const DIRECTORIES: [&str; 2] = ["templates/compose", "blueprints"];
+
+/// An HTTP host that has been silent for so long is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// A template's files.
 pub(super) enum Source {
@@ -31,7 +35,8 @@ pub(super) fn find(name: &str, catalogs: &[String]) -> Result<Source> {
 
     let mut known = Vec::new();
     for catalog in catalogs {
-        let clone = clone_if_remote(catalog).with_context(|| format!("cannot fetch {catalog}"))?;
+        let clone = clone_if_remote(catalog, SILENCE_MAX)
+            .with_context(|| format!("cannot fetch {catalog}"))?;
         let root = clone.as_ref().map_or(Path::new(catalog), tempfile::TempDir::path);
         let templates = open(root)?;
         let names = Vec::from_iter(templates.files.iter().filter_map(|path| name_of(path)));
@@ -76,7 +81,7 @@ fn read(templates: &Repository, path: &str) -> Result<Source> {
 }
 
 /// Fetches the templates of a Git repository's default branch. A directory needs no copy.
-fn clone_if_remote(catalog: &str) -> Result<Option<tempfile::TempDir>> {
+fn clone_if_remote(catalog: &str, silence_max: Duration) -> Result<Option<tempfile::TempDir>> {
     let public = PUBLIC.iter().find(|(name, _)| *name == catalog);
     let url = match public {
         Some((_, url)) => url,
@@ -88,18 +93,16 @@ fn clone_if_remote(catalog: &str) -> Result<Option<tempfile::TempDir>> {
     // Coolify's repository has the whole program, so only these directories are downloaded.
     let clone = tempfile::tempdir()?;
     let path = clone.path();
-    git(
-        path,
-        &["clone", "--quiet", "--depth=1", "--filter=blob:none", "--sparse", "--", url, "."],
-    )?;
-    git(path, &[&["sparse-checkout", "set"], &DIRECTORIES[..]].concat())?;
+    let git = |arguments: &[&str]| git(path, arguments, silence_max);
+    git(&["clone", "--quiet", "--depth=1", "--filter=blob:none", "--sparse", "--", url, "."])?;
+    git(&[&["sparse-checkout", "set"], &DIRECTORIES[..]].concat())?;
     if !DIRECTORIES.iter().any(|directory| path.join(directory).exists()) {
-        git(path, &["sparse-checkout", "disable"])?;
+        git(&["sparse-checkout", "disable"])?;
     }
     Ok(Some(clone))
 }
 
-fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
+fn git(directory: &Path, arguments: &[&str], silence_max: Duration) -> Result<()> {
     let mut command = Command::new("git");
     // In a hook these name the caller's own repository, which must stay as it is.
     for name in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
@@ -107,10 +110,39 @@ fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
     }
     // A host asks for a login if the URL is mistyped, and the dashboard has nobody to answer.
     command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_ALLOW_PROTOCOL", "file:git:http:https:ssh");
-    // A host that has been silent for a minute is given up.
-    command.args(["-c", "http.lowSpeedLimit=1", "-c", "http.lowSpeedTime=60"]);
+    command.env("GIT_HTTP_LOW_SPEED_LIMIT", "1");
+    command.env("GIT_HTTP_LOW_SPEED_TIME", silence_max.as_secs().to_string());
     let output =
         command.args(arguments).current_dir(directory).output().context("cannot run git")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{self, Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_host_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/catalog", listener.local_addr().unwrap());
+        std::thread::spawn(move || -> io::Result<u64> {
+            let (mut stream, _) = listener.accept()?;
+            stream.read_exact(&mut [0])?;
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+            io::copy(&mut stream, &mut io::sink())
+        });
+
+        let error = clone_if_remote(&url, Duration::from_secs(1)).unwrap_err().to_string();
+        assert!(error.contains("too slow"), "{error}");
+    }
+
+    #[test]
+    fn git_runs_no_helper_for_another_transport() {
+        let error = clone_if_remote("helper::catalog", SILENCE_MAX).unwrap_err().to_string();
+        assert!(error.contains("transport 'helper' not allowed"), "{error}");
+    }
 }

@@ -1,5 +1,5 @@
   mongo:
-    image: mongo:8.0
+    image: mongo:{{or .mongo_version "8.0"}}
     restart: unless-stopped
     environment:
       MONGO_INITDB_ROOT_USERNAME: app

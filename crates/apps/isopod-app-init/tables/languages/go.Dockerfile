@@ -1,10 +1,20 @@
+{{if .js_build}}
+{{part "assets"}}
+
+{{end}}
 FROM golang:{{.version}} AS build
 WORKDIR /app
 {{if not .needs_source}}
-COPY go.mod go.su[m] ./
+COPY go.mod go.sum ./
 RUN go mod download
 {{end}}
-COPY . .
+COPY {{if .js_build}}--from=assets /app{{else}}.{{end}} .
+{{if .templ}}
+RUN go run github.com/a-h/templ/cmd/templ@{{.templ}} generate
+{{end}}
+{{if not .has_sums}}
+RUN {{if not .has_module}}go mod init app && {{end}}go mod tidy
+{{end}}
 RUN --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED={{if .cgo}}1{{else}}0{{end}} go build -trimpath -o {{.output}} {{.main}}
 # The program may read any other file, such as a template.

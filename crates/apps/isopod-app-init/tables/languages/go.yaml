@@ -3,6 +3,11 @@
 - {file: 'go\.mod', match: '(?m)^go (1\.(?:2[1-9]|[3-9]\d))', as: version}
 - {set: {version: '1.26'}, add: {packages: ca-certificates tzdata, ignored: bin}}
 - {file: 'vendor/modules\.txt|go\.work', mark: needs_source}
+- {file: 'go\.mod', mark: has_module}
+- {file: 'go\.sum|vendor/modules\.txt', mark: has_sums}
+- {if: not .has_sums, mark: needs_source}
+- {file: '.*_templ\.go', mark: has_generated}
+- {if: not .has_generated, file: 'go\.mod', match: 'github\.com/a-h/templ (v\S+)', as: templ}
 - {file: 'go\.mod', match: '=>\s*\.', mark: needs_source}
 
 - {uses: 'github\.com/(?:lib/pq|jackc/pgx.*)|gorm\.io/driver/postgres', mark: postgres}
@@ -13,15 +18,27 @@
 - {uses: '(?:indirect:)?(?:github\.com/mattn/go-sqlite3|modernc\.org/sqlite)', if: not (or .postgres .mysql), mark: unknown_sqlite}
 - {uses: 'github\.com/gin-gonic/gin', environment: {GIN_MODE: release}}
 
-# A Procfile names the programs as `go install` does.
+# A Procfile names the programs as `go install` does. The last stage has no Go.
+- {text: '{{.web}}', match: '^go run \S+$', replace: {web: ''}}
 - {if: .commands, set: {main: ./..., output: bin/}}
 - {file: '[\w.-]+\.go', match: '(?m)^func main\(', set: {main: .}}
 - {file: '(?:cmd/)?[\w-]*(?:server|web|api|app|http)[\w-]*/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
 - {file: '(?:cmd|src)/(?:[\w-]+/)?\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
+- {source: '[\w-]+/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
 - {if: .main, set: {output: bin/server, web: server}}
 
-- {file: &sources '(?:[\w-]+/){0,2}\w+\.go', match: '"PORT"', mark: reads_port}
-- {if: not .reads_port, file: *sources, match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
-- {if: not .reads_port, file: *sources, match: '\b(?i:(?:default)?(?:listen|http|server|bind)?(?:addr(?:ess)?|port))\s*:?=\s*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
-- {if: not (or .port .reads_port .own_dockerfile), mark: guessed_port}
-- {if: not .own_dockerfile, set: {port: '8080'}}
+- {if: not .reads_port, source: '.*\.go', match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*(?:"tcp", )?"(?:[\d.]+|localhost)?:(\d{2,5})"', as: port}
+- {if: not .reads_port, source: '.*\.go', match: '\b(?i:(?:default)?(?:listen|http|server|bind)?(?:addr(?:ess)?|port))\s*:?=\s*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
+- {if: not .reads_port, source: '.*\.go', match: 'flag\.String(?:Var)?\([^\n]*":(\d{2,5})"', as: port}
+- source: '.*\.go'
+  match: '(?:(?:Listen\w*|Run|Start)\((?:"tcp", )?|Server\{[^}]*Addr:\s*|"(?:addr|listen|bind|http)", )(?:fmt\.Sprintf\()?"(?:localhost|127\.0\.0\.1)'
+  set: {loopback: '{{.path}}'}
+- if: not (or .port .reads_port)
+  source: '(?:cmd/[\w-]+/)?main\.go'
+  match: '"(?:localhost|127\.0\.0\.1):(\d{4,5})"'
+  except: '3306|5432|6060|6379|27017'
+  as: port
+  set: {loopback: '{{.path}}'}
+- {source: '.*\.go', match: 'godotenv\.Load\([^)]*\)[^{]*\{\s*(?:log\.(?:Fatal|Panic)|panic)', mark: needs_dotenv}
+- {if: not (or .reads_port .own_dockerfile), mark: guessed_port}
+- {set: {usual_port: '8080'}}

@@ -2,7 +2,7 @@
 FROM maven:3-eclipse-temurin-{{.version}} AS build
 WORKDIR /app
 COPY . .
-RUN --mount=type=cache,target=/root/.m2 mvn --batch-mode -DskipTests package
+RUN --mount=type=cache,target=/root/.m2 mvn --batch-mode -DskipTests package{{.goals}}
 {{else}}
 FROM {{if .gradle}}eclipse-temurin:{{.version}}-jdk{{else}}gradle:jdk{{.version}}{{end}} AS build
 WORKDIR /app
@@ -14,10 +14,19 @@ RUN --mount=type=cache,target=/root/.gradle,sharing=locked \
 # The largest archive is the one that includes the dependencies.
 RUN cp "$(find . -path '*/{{.libraries}}/*.[jw]ar' -exec ls -S {} + | head -n 1)" app.jar
 {{end}}
+{{if .tomcat}}
+RUN mkdir /site && cd /site && jar -xf /app/app.jar
+
+FROM tomcat:{{.tomcat}}-jre{{.version}}-temurin
+RUN mkdir -p conf/Catalina/localhost && sed -i 's/port="8080"/port="{{.port}}"/' conf/server.xml
+{{else}}
 
 FROM eclipse-temurin:{{.version}}-jre
+{{end}}
 {{part "user"}}
-{{if .keeps_layout}}
+{{if .tomcat}}
+COPY --from=build /site /usr/local/tomcat/webapps/ROOT
+{{else if .keeps_layout}}
 COPY --from=build /app/{{.output}} {{.output}}
 {{else}}
 COPY --from=build /app/app.jar ./

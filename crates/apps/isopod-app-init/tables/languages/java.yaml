@@ -1,7 +1,11 @@
 - {file: 'system\.properties', match: 'java\.runtime\.version\s*=\s*(?:1\.)?(\d+)', as: minimum}
 - {file: '\.java-version|\.sdkmanrc', match: '(?m)^(?:java=)?(?:1\.)?(\d+)', as: minimum}
-- {file: 'pom\.xml', match: '<(?:java\.version|(?:maven\.compiler\.)?(?:release|target))>(?:1\.)?(\d+)<', as: minimum}
+- {file: 'pom\.xml', match: '<(?:java\.version|(?:maven\.compiler\.)?(?:release|target|source))>(?:1\.)?(\d+)<', as: minimum}
 - {file: 'build\.gradle(?:\.kts)?', match: '(?:JavaLanguageVersion\.of\(|jvmToolchain\(|VERSION_(?:1_)?|sourceCompatibility\s*=\s*.?(?:1\.)?)(\d+)', as: minimum}
+- {file: 'pom\.xml', match: 'spring-boot-starter-parent</artifactId>\s*<version>[12]\.', set: {minimum: '8'}}
+- {file: 'pom\.xml', match: '<packaging>war<', mark: is_war}
+- {file: 'pom\.xml', match: 'jakarta\.(?:servlet|platform)', mark: jakarta}
+- {if: and .is_war (not .jakarta), set: {minimum: '8'}}
 # Only the long-term releases have maintained images.
 - {if: .minimum, text: '>={{.minimum}}', choose: {version: ['8', '11', '17', '21', '25']}}
 - {set: {version: '21'}, add: {ignored: target build .gradle}}
@@ -15,6 +19,8 @@
 # A project with an embedded database chooses another by a profile, which only its author knows.
 - {uses: sqlite-jdbc, mark: unknown_sqlite}
 - {uses: 'h2|hsqldb|derby', mark: embedded}
+- {file: 'src/main/resources/application\.properties', match: '(?m)^spring\.datasource\.url\s*=\s*jdbc:(?:mysql|mariadb|postgresql):', replace: {embedded: ''}}
+- {file: 'pom\.xml', match: 'mysql-connector-java</artifactId>\s*<version>5\.|spring-boot-starter-parent</artifactId>\s*<version>(?:1\.|2\.0\.)', mark: old_mysql_driver}
 - {uses: 'postgresql|quarkus-jdbc-postgresql', if: not .embedded, mark: postgres}
 - {uses: 'mysql-connector-j(?:ava)?|quarkus-jdbc-mysql', if: not .embedded, mark: mysql}
 - {uses: mariadb-java-client, if: not .embedded, mark: mariadb}
@@ -25,6 +31,22 @@
 
 - {if: .quarkus, set: {web: 'java -jar {{.output}}/quarkus-app/quarkus-run.jar'}}
 - {if: .commands, mark: keeps_layout}
-- {uses: '(?:micronaut|ktor-server|javalin|spark-core|vertx|dropwizard|helidon|jooby).*', mark: has_server}
+- {uses: '(?:micronaut|ktor-server|javalin|spark-core|vertx|dropwizard|helidon|jooby|jetty-(?:server|servlet|webapp)|tomcat-embed|undertow).*', mark: has_server}
+- {if: and .is_war (not (or .spring .web)), set: {tomcat: '{{if not .jakarta}}9{{else if eq .version "11"}}10.1{{else}}11{{end}}', web: catalina.sh run}}
+- {if: and .tomcat .jakarta (eq .version "8"), replace: {version: '17'}}
+# Only a plugin makes an archive that runs, and the classes run without.
+- if: and .has_server (eq .manager "maven") (not (or .spring .web))
+  source: 'src/main/java/([\w/]+)\.java'
+  match: 'static void main\s*\('
+  mark: keeps_layout
+  set: {web: 'java -cp target/classes:target/dependency/* {{module .it}}', goals: ' dependency:copy-dependencies -DincludeScope=runtime'}
+- {file: '(?:[\w-]+/)?pom\.xml', match: spring-boot-maven-plugin, mark: repackages}
+- {if: and .spring (not .repackages), set: {goals: ' spring-boot:repackage'}}
+# The build has no .git.
+- {file: 'pom\.xml', match: git-commit-id, replace: {goals: '{{.goals}} -Dmaven.gitcommitid.skip'}}
 - {if: or .spring .has_server, set: {web: java -jar app.jar}}
-- {if: not .own_dockerfile, set: {port: '8080'}}
+
+- {if: not (or .spring .quarkus .tomcat .reads_port .own_dockerfile), mark: guessed_port}
+- {if: .guessed_port, source: '.*\.(?:java|kt)', match: '\b(?:port|setPort|start|listen|Server|InetSocketAddress)\((\d{4})\b', as: port}
+- {if: .guessed_port, uses: spark-core, set: {port: '4567'}}
+- {set: {usual_port: '8080'}}

@@ -2,9 +2,17 @@
 - {file: '\.nvmrc|\.node-version', match: '^\s*v?(\d+(?:\.\d+)*)', as: node}
 - {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^node(?:js)?[ ="]+(\d+(?:\.\d+)*)', as: node}
 - {file: 'package\.json', key: /volta/node, match: '^(\d+(?:\.\d+)*)$', as: node}
-- {file: 'package\.json', key: /engines/node, choose: {node: ['24', '22', '26', '20', '18']}}
+# A range without an upper end says nothing about later versions, on which these old packages break.
+- {file: 'package\.json', key: /engines/node, except: '>=? *v?[\d.x]+', choose: &versions {node: ['24', '22', '26', '20', '18']}}
+- {file: 'package\.json', match: '"(?:gulp|bcrypt)": *"[~^]?[1-3]\.', set: {node: '10'}}
+- {file: 'package\.json', match: '"(?:node-sass|gulp-sass|sqlite3)": *"[~^]?[1-4]\.', set: {node: '14'}}
 # Webpack 4 needs a hash that the OpenSSL of Node 17 has dropped.
-- {file: 'package\.json', match: '"(?:react-scripts|@vue/cli-service|webpack)": *"[~^]?[1-4]\.', set: {node: '16'}}
+- file: 'package\.json'
+  match: '"(?:(?:react-scripts|@vue/cli-service|webpack|gatsby)": *"[~^]?[1-4]|(?:nuxt|laravel-mix|@rails/webpacker)": *"[~^]?[125]|(?:next|@angular/cli)": *"[~^]?(?:\d|1[01])|(?:node-sass|better-sqlite3)": *"[~^]?[5-7])\.'
+  set: {node: '16'}
+- {file: 'package\.json', match: '"(?:node-sass|better-sqlite3)": *"[~^]?[89]\.', set: {node: '20'}}
+- {file: 'package\.json', match: '"better-sqlite3": *"[~^]?1[01]\.', set: {node: '22'}}
+- {file: 'package\.json', key: /engines/node, choose: *versions}
 - {set: {node: '24'}}
 
 - {file: 'package\.json', key: /packageManager, match: '^(npm|pnpm|yarn|bun)@', as: js}
@@ -14,9 +22,16 @@
 - {file: 'bun\.lockb?', set: {js: bun}}
 - {file: 'package\.json', set: {js: npm}, add: {js_manifests: package.json, ignored: '**/node_modules'}}
 
-- {if: eq .js "npm", file: 'package-lock\.json|npm-shrinkwrap\.json', add: {js_manifests: '{{.path}}'}, set: {js_install: npm ci}}
+# Before version 7, npm neither installed peer dependencies nor minded their conflicts.
 - if: eq .js "npm"
-  set: {js_install: npm install, js_cache: /root/.npm, js_prune: npm prune --omit=dev}
+  file: 'package-lock\.json'
+  match: '"lockfileVersion": *1\b'
+  set: {js_install: npm ci --legacy-peer-deps, js_prune: npm prune --omit=dev --legacy-peer-deps}
+- {if: eq .js "npm", file: 'package-lock\.json|npm-shrinkwrap\.json', add: {js_manifests: '{{.path}}'}, set: {js_install: npm ci}}
+- if: and (eq .js "npm") (not .js_install)
+  set: {js_install: npm install || npm install --legacy-peer-deps, js_prune: npm prune --omit=dev || npm prune --omit=dev --legacy-peer-deps}
+- if: eq .js "npm"
+  set: {js_cache: /root/.npm, js_prune: npm prune --omit=dev}
 
 - {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?5', set: {js_version: '7'}}
 - {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?6', set: {js_version: '8'}}

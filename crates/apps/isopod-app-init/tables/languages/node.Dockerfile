@@ -3,6 +3,9 @@ WORKDIR /app
 {{if .next}}
 ENV NEXT_TELEMETRY_DISABLED=1
 {{end}}
+{{if .has_homepage}}
+ENV PUBLIC_URL=/
+{{end}}
 {{part "javascript"}}
 {{if .prisma}}
 RUN DATABASE_URL={{.prisma}}://build npx prisma generate
@@ -14,6 +17,9 @@ RUN {{range $name, $_ := .environment}}{{if eq $name "DATABASE_URL" "POSTGRES_UR
 RUN {{.js_build}}
 {{end}}
 {{if .site}}
+{{if eq .site "."}}
+RUN rm -rf node_modules .npmrc
+{{end}}
 
 {{part "nginx"}}
 {{else}}

@@ -1,6 +1,9 @@
 - {uses: 'pg|postgres|pg-promise|pg-boss|slonik|@prisma/adapter-pg|@payloadcms/db-postgres', mark: postgres}
 - {uses: 'mysql2?|mariadb', mark: mysql}
-- {uses: 'mongodb|mongoose', mark: mongo}
+- {uses: mysql, mark: old_mysql_driver}
+- {uses: 'mongodb|mongoose|monk|mongojs', mark: mongo}
+# MongoDB 5.1 has dropped the protocol of these drivers.
+- {file: 'package\.json', match: '"(?:mongoose": *"[~^]?[1-4]|mongodb": *"[~^]?[12])\.', set: {mongo_version: '4.4'}}
 - {uses: 'redis|ioredis|bull|bullmq', mark: redis}
 - {uses: 'sqlite3|better-sqlite3', if: not (or .postgres .mysql), mark: unknown_sqlite}
 
@@ -21,12 +24,21 @@
 - {file: 'package\.json', key: /scripts/start, as: start}
 - {file: 'package\.json', key: /scripts/prestart, replace: {start: '{{.js}} run start'}}
 - {text: '{{.start}}', match: 'npm_|\n', replace: {start: '{{.js}} run start'}}
+- {text: '{{.start}}', match: '^nodemon((?: [\w./-]+\.[cm]?js| \w+)?)$', replace: {start: 'node{{or .it " ."}}'}}
 - {text: '{{.start}}', match: 'migrat', mark: migrates_at_start}
 # A server for development gives way to the build that it previews.
 - if: .js_build
   text: '{{.start}}'
   match: '\b(?:(?:react-scripts|craco|react-app-rewired|docusaurus) start|(?:ng|vue-cli-service) serve|(?:astro|gatsby|next|nuxt|vitepress) dev|webpack[ -](?:serve|dev-server)|vite|parcel|eleventy|run dev)\b'
   replace: {start: ''}
+- {uses: 'express|fastify|koa|hono|@hapi/hapi|hapi|restify|socket\.io', mark: has_server}
+- {uses: '[^:]+', mark: has_dependencies}
+- {file: '(?:dist/|build/|public/)?index\.html', mark: has_page}
+- if: and .has_page (not .has_server)
+  text: '{{.start}}'
+  match: &file_servers '^(?:npx )?(?:gulp|grunt|browser-sync|(?:http|live|lite)-server|python3? -m (?:SimpleHTTPServer|http\.server))\b'
+  replace: {start: ''}
+- {if: and .has_page (not .has_server), text: '{{.web}}', match: *file_servers, replace: {web: ''}}
 
 - if: .js_build
   uses: 'dev:(?:browser-sync|live-server|lite-server)'
@@ -43,16 +55,17 @@
 - {if: .standalone, set: {web: HOSTNAME=0.0.0.0 node server.js}}
 - {if: and .next (not .site), set: {web: '{{or .start "next start"}}'}}
 - {uses: '(?:dev:)?next-auth', passwords: [AUTH_SECRET], environment: {AUTH_SECRET: '${AUTH_SECRET:?}', NEXTAUTH_SECRET: '${AUTH_SECRET:?}'}, add: {url_variables: NEXTAUTH_URL}}
+- {file: 'package\.json', match: '"nuxt": *"[~^]?[12]\.', set: {web: nuxt start}}
 - {uses: '(?:dev:)?nuxt', set: {web: node .output/server/index.mjs}, add: {ignored: .nuxt .output}}
 - {uses: '(?:dev:)?@sveltejs/adapter-node', set: {web: node build}, add: {url_variables: ORIGIN}}
 - {uses: '(?:dev:)?@astrojs/node', set: {web: node dist/server/entry.mjs}}
 - {uses: '@nestjs/core', file: 'package\.json', key: '/scripts/start:prod', as: web}
 - {if: not .site, set: {web: '{{.start}}'}}
 
-- {uses: 'express|fastify|koa|hono|@hapi/hapi|restify|socket\.io', mark: has_server}
 - {if: .has_server, file: 'package\.json', key: /main, match: '^([\w./-]+\.[cm]?js)$', as: entry}
 - {if: and .entry .js_build, set: {web: 'node {{.entry}}'}}
-- {if: .has_server, file: '(?:src/)?(?:server|index|app|main)\.[cm]?js', match: '\.listen\(|serve\(', set: {web: 'node {{.path}}'}}
+- {if: .has_server, file: '(?:src/|server/|backend/)?(?:server|index|app|main)\.[cm]?js|bin/www', match: '\.listen\(|serve\(', set: {web: 'node {{.path}}'}}
+- {if: .has_server, file: '(?:src/|server/|backend/)?(?:server|index|app|main)\.m?ts', uses: '(?:dev:)?tsx', match: '\.listen\(|serve\(', set: {web: 'tsx {{.path}}'}}
 - {file: 'server\.js', set: {web: node server.js}}
 
 # Tools that build a static site
@@ -68,20 +81,35 @@
 - {if: .builds_site, file: '((?:[\w-]+/)?\.vitepress)/config\.\w+', set: {site: '{{.it}}/dist'}}
 - {if: .builds_site, set: {site: '{{.built_site}}'}}
 - {if: and .builds_site (not .site), mark: single_page}
-- {if: .builds_site, uses: '(?:dev:)?react-scripts', set: {site: build}}
+- {if: .builds_site, file: 'package\.json', key: /scripts/build, match: '--(?:dest|out-?[dD]ir|dist-dir)[ =](\w[\w./-]*)', as: site}
+- {if: .builds_site, file: 'webpack[\w.]*\.[cm]?js', match: 'output:[^}]*\bpath:[^\n]*__dirname[, +]+.\.?/?(\w[\w/-]*)', as: site}
+- {if: .builds_site, uses: '(?:dev:)?react-scripts', mark: has_homepage, set: {site: build}}
 - {if: .builds_site, file: 'angular\.json', match: '"@angular[\w/-]*:application"', set: {site: dist/*/browser}}
 - {if: .builds_site, file: 'angular\.json', match: '"outputPath": *"([\w./-]+)"', as: site}
 - {if: .builds_site, file: 'vite\.config\.\w+', match: 'outDir:\s*.(\w[\w./-]*).', as: site}
-- {if: .builds_site, uses: '(?:dev:)?(?:vite|@vue/cli-service|parcel|webpack|@rsbuild/core)', set: {site: dist}}
+- {if: .builds_site, uses: '(?:dev:)?(?:vite|@vue/cli-service|parcel(?:-bundler)?|webpack|@rsbuild/core)', set: {site: dist}}
+# Any other tool shows its output by what is committed or ignored, or builds in place.
+- {if: and .builds_site (not .site) (not .has_server), mark: has_other_tool, replace: {single_page: ''}}
+- {if: .has_other_tool, file: '(dist|build|public)/index\.html', as: site}
+- {if: and .has_other_tool (not .has_dependencies), file: 'index\.html', set: {site: .}}
+- {if: .has_other_tool, file: '(?:src|app)/index\.html', mark: has_source_page}
+- {if: .has_source_page, file: '\.gitignore', match: '(?m)^/?(dist|build)/?$', as: site}
 
 - {if: and .migrate (not .site) (not .migrates_at_start), set: {release: '{{.migrate}}'}}
 - {text: '{{.web}}', match: '(?:--port[ =]|\s-p ?|PORT=)(\d{2,5})\b', as: port}
-- {if: not .site, file: '(?:src/)?(?:server|index|app|main)\.[cm]?[jt]s', match: '(?:\.listen\(\s*|(?i:port)\s*=\s*)(\d{2,5})\b', as: port}
-- {if: not .own_dockerfile, set: {port: '3000'}}
+- if: not .site
+  file: &entries '(?:src/|server/|backend/)?(?:server|index|app|main)\.[cm]?[jt]s|bin/www'
+  match: '(?:\.listen\(\s*(?:\{\s*port:\s*)?|\b(?i:port)\s*=\s*)(\d{2,5})\b'
+  as: port
+- {if: not .site, file: *entries, match: '\.listen\([^,()]+,\s*.(?:localhost|127\.0\.0\.1)|\bhost(?:name)?\s*=\s*.(?:localhost|127\.0\.0\.1)', set: {loopback: '{{.path}}'}}
+- {uses: 'fastify|@hapi/hapi|hapi', file: *entries, match: '\.listen\(\s*(?:\{\s*port[^,}]*\}|\w+\s*\))|host:\s*.localhost', set: {loopback: '{{.path}}'}}
+- {if: and .has_server (not (or .reads_port .site .next .own_dockerfile)), mark: guessed_port}
+- {set: {usual_port: '3000'}}
+- {text: '{{.commands}}', match: '--env-file[ =]\.env\b', mark: needs_dotenv}
 - {text: '{{.commands}}', match: '\b(?:pnpm|yarn|bun|bunx)\b', mark: js_at_run_time}
 # The commands may need a development dependency. `next start` compiles next.config.ts.
 - text: '{{.commands}}'
-  match: '\b(?:run|npx|pnpm|yarn|nest|ts-node|tsx|nodemon|babel-node|cross-env|dotenv|concurrently|prisma|drizzle-kit|sequelize-cli|typeorm|vite)\b'
+  match: '\b(?:run|npx|pnpm|yarn|nest|ts-node|tsx|nodemon|babel-node|cross-env|dotenv|concurrently|prisma|drizzle-kit|sequelize-cli|typeorm|vite|serve|http-server|gulp|grunt|pm2|pm2-runtime)\b'
   replace: {js_prune: ''}
 - {if: or .js_workspaces .prisma, replace: {js_prune: ''}}
 - {file: 'next\.config\.m?ts', replace: {js_prune: ''}}

@@ -46,6 +46,9 @@ SetEnvIf X-Forwarded-Proto ^https$ HTTPS=on
     Options -Indexes +FollowSymLinks
     AllowOverride All
     Require all granted
+{{if .index}}
+    DirectoryIndex {{.index}}
+{{end}}
 {{if .front_controller}}
     FallbackResource /index.php
 {{end}}
@@ -55,13 +58,16 @@ RedirectMatch 404 ^/(vendor/|{{if .writes_data}}data/|{{end}}composer\.(json|loc
 {{end}}
 END
 RUN echo 'Listen {{.port}}' >/etc/apache2/ports.conf \
-    && a2enmod headers rewrite \
+    && a2enmod expires headers rewrite \
     && install -d -o www-data -g www-data /app{{if .sqlite}} /data{{end}}{{if .writes_data}} /app/data{{end}}
 COPY {{if .composer}}--from=build --chown=www-data:www-data /app{{else}}--chown=www-data:www-data .{{end}} ./
 {{if .js_build}}
 COPY --from=assets --chown=www-data:www-data /app/{{.document_root}} {{.document_root}}
 {{end}}
 USER www-data
+{{if .uploads}}
+RUN mkdir -p {{.uploads}}
+{{end}}
 {{if and .laravel .sqlite}}
 RUN touch /data/database.sqlite
 {{end}}

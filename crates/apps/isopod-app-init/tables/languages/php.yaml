@@ -4,7 +4,14 @@
 - {file: 'composer\.json', key: /config/platform/php, match: '^(\d+\.\d+)', as: version}
 - {file: 'composer\.json', key: /require/php, choose: {version: *versions}}
 - {set: {version: '8.4', stop_signal: SIGTERM}}
-- {file: 'composer\.json', mark: composer, add: {ignored: vendor}}
+# Composer has work if the program needs packages or an autoloader, and the repository has not committed them.
+- {uses: '[^/]+/.*', mark: composer}
+- {file: 'composer\.json', key: /autoload, mark: composer}
+- {file: '(?:[\w-]+/)?vendor/autoload\.php', mark: has_vendor}
+- {file: '\.gitignore', match: '(?m)^/?(?:[\w-]+/)?vendor(?:/\**)?\s*$', replace: {has_vendor: ''}}
+- {if: .has_vendor, file: artisan, replace: {has_vendor: ''}}
+- {if: .has_vendor, replace: {composer: ''}}
+- {if: .composer, add: {ignored: vendor}}
 
 # Heroku's buildpack starts the web server with these, and their last word is the document root.
 - {text: '{{.web}}', match: 'heroku-php-\w+.*\s([\w./-]*[\w.])/?\s*$', as: document_root}
@@ -12,6 +19,11 @@
 - {text: '{{.web}}', match: 'heroku-php-', replace: {web: ''}}
 - {file: '(public|web|webroot|public_html|www|htdocs|html)/index\.php', as: document_root}
 - {file: 'index\.php', set: {document_root: .}}
+- {file: '(src|app)/index\.php', as: document_root}
+# A program may be one script of any name.
+- {file: 'index\.html', mark: has_page}
+- {if: not (or .document_root .has_page), file: '[\w-]+\.php', match: '(?i)<html', set: {document_root: ., index: '{{.path}}'}}
+- {if: and .has_page (not .js_build), file: '[\w-]+\.php', set: {document_root: .}}
 - {if: .document_root, set: {web: apache2-foreground}}
 - {uses: 'laravel/.*|symfony/framework-bundle|slim/slim|cakephp/cakephp|yiisoft/yii2|codeigniter4/.*', mark: front_controller}
 
@@ -64,4 +76,10 @@
 - {if: .postgres, add: {extensions: pdo_pgsql}}
 - {if: .mysql, add: {extensions: pdo_mysql}}
 - {if: .redis, add: {extensions: redis}}
-- {if: not .composer, file: '.*\.php', match: mysqli, add: {extensions: mysqli}}
+# Without a framework, a program seldom declares its extensions.
+- {if: not .front_controller, source: '.*\.php', match: mysqli, add: {extensions: mysqli}}
+- {if: not .front_controller, source: '.*\.php', match: '["'']mysql:', add: {extensions: pdo_mysql}}
+- {if: not .front_controller, source: '.*\.php', match: 'imagecreate|gd_info', add: {extensions: gd}}
+- {if: not .front_controller, source: '.*\.php', match: ZipArchive, add: {extensions: zip}}
+- {if: not .front_controller, source: '.*\.php', match: 'IntlDateFormatter|NumberFormatter|Transliterator|idn_to_', add: {extensions: intl}}
+- {source: '.*\.php', match: 'Dotenv::create\w*\([^;]*(?:;\s*\$\w+)?->load\(', mark: needs_dotenv}

@@ -21,6 +21,9 @@ COPY Pipfile* ./
 RUN --mount=type=cache,target=/root/.cache pipenv {{.pipenv}}
 {{else if .requirements}}
 COPY {{if .needs_source}}. .{{else}}{{.requirements}} {{.requirements}}{{end}}
+{{if .frozen_elsewhere}}
+RUN sed -i -E '/^(pkg.resources|py(pi)?win32)==/Id' requirements.txt
+{{end}}
 RUN --mount=type=cache,target=/root/.cache pip install -r {{.requirements}}
 {{else if .has_package}}
 COPY . .
@@ -46,11 +49,8 @@ ENV PYTHONPATH={{join .python_path ":"}}
 {{if .django}}
 ENV DJANGO_SETTINGS_MODULE=production_settings
 {{if .static_files}}
-RUN DJANGO_SECRET_KEY=build DJANGO_ALLOWED_HOSTS=build \
-{{if not .sqlite}}
-    DATABASE_URL={{.sql_scheme}}://build/build \
-{{end}}
-    python {{.manage}} collectstatic --no-input
+RUN {{range .placeholders}}{{.}} \
+    {{end}}python {{.manage}} collectstatic --no-input
 {{end}}
 {{end}}
 {{part "start"}}

@@ -2,6 +2,9 @@ FROM ruby:{{.version}} AS build
 WORKDIR /app
 ENV RAILS_ENV=production RACK_ENV=production BUNDLE_PATH=/usr/local/bundle BUNDLE_WITHOUT=development:test
 COPY {{if .needs_source}}. .{{else}}{{join .manifests " "}} ./{{end}}
+{{if .bundler}}
+RUN gem install bundler --version {{.bundler}}
+{{end}}
 {{if and .locked (not .locked_for_linux)}}
 RUN bundle lock --add-platform x86_64-linux aarch64-linux && cp Gemfile.lock /tmp/
 {{end}}
@@ -17,13 +20,18 @@ COPY . .
 {{if and .locked (not .locked_for_linux)}}
 RUN cp /tmp/Gemfile.lock .
 {{end}}
+{{if .gems}}
+# Move these into the Gemfile.
+RUN bundle add {{join .gems " "}}
+{{end}}
 {{if .site}}
-RUN JEKYLL_ENV=production bundle exec jekyll build
+RUN JEKYLL_ENV=production bundle exec jekyll build --baseurl ''
 
 {{part "nginx"}}
 {{else}}
 {{if .assets}}
-RUN SECRET_KEY_BASE=build bundle exec rails assets:precompile && rm -rf node_modules tmp/cache
+RUN {{range .placeholders}}{{.}} \
+    {{end}}bundle exec rails assets:precompile && rm -rf node_modules tmp/cache
 {{end}}
 {{if .rails}}
 RUN mkdir -p log storage tmp/pids

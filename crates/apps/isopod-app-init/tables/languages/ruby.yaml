@@ -4,6 +4,14 @@
 - {file: '\.tool-versions', match: '(?m)^ruby +(\d+\.\d+(?:\.\d+)?)', as: version, add: {manifests: .tool-versions}}
 - {file: 'Gemfile\.lock', match: 'RUBY VERSION\s+ruby (\d+\.\d+\.\d+)', as: version}
 - {file: Gemfile, match: '(?m)^ruby\s+([^#\n]*\d)', choose: {version: ['3.4', '3.3', '4.0', '3.2', '3.1']}}
+# These locked gems need keyword arguments, or libraries, that later releases of Ruby have dropped.
+- {file: 'Gemfile\.lock', match: '(?m)^    railties \([34]\.', set: {version: '2.5'}}
+- {file: 'Gemfile\.lock', match: '(?m)^    (?:railties \((?:5|6\.0)|sinatra \((?:1|2\.0)|rack \(1|jekyll \(3\.[0-8])\.|BUNDLED WITH\s+1\.', set: {version: '2.7'}}
+- {file: 'Gemfile\.lock', match: '(?m)^    (?:railties \((?:6\.1|7\.0)|sinatra \(2|jekyll \((?:3\.9|4\.[0-2]))\.', set: {version: '3.1'}}
+- {file: 'Gemfile\.lock', match: '(?m)^    (?:railties \(7\.1|sinatra \(3|rack \(2|jekyll \((?:3\.10|4\.3))\.', set: {version: '3.3'}}
+# From Ruby 3.1 on, Bundler itself changes to the locked version.
+- {text: '{{.version}}', match: '^(?:2\.|3\.0)', mark: has_old_bundler}
+- {if: .has_old_bundler, file: 'Gemfile\.lock', match: 'BUNDLED WITH\s+([\d.]+)', as: bundler}
 - {set: {version: '3.4'}, add: {manifests: Gemfile, ignored: .bundle vendor/bundle log/* tmp/*}}
 - {file: 'Gemfile\.lock', mark: locked, add: {manifests: Gemfile.lock}}
 - {file: 'Gemfile\.lock', match: 'PLATFORMS\s[^A-Z]*(?:ruby|linux)', mark: locked_for_linux}
@@ -21,7 +29,9 @@
 - {uses: good_job, processes: {worker: bundle exec good_job start}}
 - {uses: solid_queue, file: 'config/queue\.yml', processes: {worker: 'bundle exec rake solid_queue:start'}}
 
-- {uses: 'jekyll|github-pages', file: '_config\.ya?ml', if: not .web, set: {site: _site}, add: {ignored: _site}}
+- {uses: 'jekyll.*|github-pages', file: '_config\.ya?ml', if: not .web, set: {site: _site}, add: {ignored: _site}}
+- {file: Gemfile, mark: has_gemfile}
+- {if: not (or .has_gemfile .web), file: '_config\.ya?ml', set: {site: _site}, add: {ignored: _site}, files: {Gemfile: gemfile}}
 
 - {file: 'config/application\.rb', match: 'Rails::Application', mark: rails}
 - if: .rails
@@ -43,13 +53,20 @@
 - if: and .sqlite .rails (not .sqlite_in_storage) (not .own_dockerfile)
   environment: {DATABASE_URL: 'sqlite3:/app/storage/production.sqlite3'}
 - {if: and .sqlite (not .rails), mark: unknown_sqlite}
+- {if: not (or .rails .migrates_at_start), uses: sinatra-activerecord, file: 'db/migrate/.*', set: {release: 'bundle exec rake db:migrate'}}
 - if: .rails
   file: 'config/environments/production\.rb'
   match: '(?m)^\s*config\.hosts\b'
   note: 'check that `config.hosts` in {{.path}} admits {{or .domain "the domain"}}'
 
 - {uses: puma, mark: has_puma}
+# Ruby 3 has no web server of its own, and Rack 3 no `rackup`.
+- {uses: 'thin|unicorn|webrick|falcon|passenger', mark: has_other_server}
+- {if: not (or .has_puma .has_other_server .has_old_bundler .site .web), uses: 'sinatra|rack|roda', mark: has_puma, add: {gems: puma}}
+- {uses: rackup, mark: has_rackup}
+- {file: 'Gemfile\.lock', match: '(?m)^    rack \([12]\.', mark: has_rackup}
 - {if: .has_puma, file: 'config\.ru', set: {web: 'bundle exec puma --port $PORT'}}
 - {file: 'config\.ru', set: {web: 'bundle exec rackup --host 0.0.0.0 --port $PORT'}}
 - {uses: sinatra, file: '\w+\.rb', match: 'require .sinatra.\s', set: {web: 'bundle exec ruby {{.path}} -o 0.0.0.0 -p $PORT'}}
-- {if: not .own_dockerfile, set: {port: '3000'}}
+- {if: not (or .has_rackup .has_old_bundler .rails), text: '{{.web}}', match: 'rackup|ruby \S+ -o', add: {gems: rackup}}
+- {set: {usual_port: '3000'}}

@@ -1,4 +1,8 @@
 - {file: 'rust-toolchain(?:\.toml)?', match: '(?m)^(?:channel\s*=\s*")?(1\.\d+(?:\.\d+)?)', as: version}
+# These locked releases no longer compile.
+- {file: 'Cargo\.lock', match: 'name = "(?:socket2"\nversion = "0\.3\.(?:\d|1[0-5])|net2"\nversion = "0\.2\.(?:[12]\d|3[0-5]))"', set: {version: '1.63'}}
+- {file: 'Cargo\.lock', match: 'name = "time"\nversion = "0\.3\.(?:[12]\d|3[0-4])"', set: {version: '1.79'}}
+- {file: 'src/(?:main|lib)\.rs', match: '(?m)^#!\[feature\(', mark: unstable}
 - {set: {version: '1'}, add: {packages: ca-certificates, ignored: target}}
 - {file: 'Cargo\.lock', mark: locked}
 
@@ -11,10 +15,20 @@
 - {uses: 'rusqlite|.*/(?:sqlx-)?sqlite', add: {packages: libsqlite3-0}}
 - {uses: 'rusqlite|.*/(?:sqlx-)?sqlite', if: not (or .postgres .mysql), mark: unknown_sqlite}
 - {file: '\.sqlx/.*|sqlx-data\.json', mark: sqlx_offline}
-- if: not (or .sqlx_offline .own_dockerfile)
-  uses: sqlx
-  file: 'src/.*\.rs'
-  match: 'query(?:_as|_scalar)?!'
+- {uses: sqlx, set: {sqlite_url: 'sqlite:/data/app.db?mode=rwc'}}
+- {set: {sqlite_url: /data/app.db}}
+
+# Migrations run by the library's own tool, unless the program has them built in.
+- {if: .postgres, set: {backend: postgres}}
+- {if: .mysql, set: {backend: mysql}}
+- {if: .unknown_sqlite, reads: DATABASE_URL, set: {backend: sqlite}}
+- {source: '.*\.rs', match: 'migrate!|embed_migrations!|Migrator::', mark: migrates_at_start}
+- {if: .backend, uses: sqlx, file: 'migrations/.*\.sql', set: {tool: sqlx-cli, migrate: sqlx migrate run}}
+- {if: .backend, uses: diesel, file: 'migrations/.*/up\.sql', set: {tool: diesel_cli, migrate: diesel migration run}}
+- {if: and .migrate (not .migrates_at_start), set: {release: '{{.migrate}}'}, mark: runs_tool}
+- {if: not (or .sqlx_offline .own_dockerfile), uses: sqlx, source: '.*\.rs', match: 'query(?:_as|_scalar)?!', mark: checks_queries}
+- {if: and .checks_queries .migrate (not .mysql), set: {build_database: '{{.backend}}'}}
+- if: and .checks_queries (not .build_database)
   note: "the build has no database for sqlx's macros: run `cargo sqlx prepare`, and commit its output"
 
 - {file: 'Cargo\.toml', key: /package/default-run, match: '^([\w-]+)$', as: program}
@@ -23,13 +37,17 @@
 - {if: .has_main, file: 'Cargo\.toml', key: /package/name, match: '^([\w-]+)$', as: program}
 - {file: 'src/bin/([\w-]*(?:server|web|api|app|main)[\w-]*)\.rs', as: program}
 - {file: '(?:crates/)?[\w-]*(?:server|web|api|backend)[\w-]*/Cargo\.toml', key: /package/name, match: '^([\w-]+)$', as: program}
+- {file: 'src/bin/([\w-]+)\.rs', as: program}
 - {if: .program, set: {web: 'target/release/{{.program}}'}}
 
 - {uses: rocket, mark: rocket}
-- {file: &sources '(?:[\w-]+/){0,2}src/.*\.rs', match: '"PORT"', mark: reads_port}
-- {if: not .reads_port, file: *sources, match: '(?:"0\.0\.0\.0(?::|",\s*)|(?:\[0(?:, 0)+\]|\[0; [48]\]|new\(0(?:, 0)+\)|UNSPECIFIED)(?:\.into\(\)|\))?,\s*|"\[::\]:|"::",\s*)(\d{2,5})\b', as: port}
-- if: not .port
-  file: *sources
-  match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])|Ipv4Addr::(?:new\(127|LOCALHOST)'
-  note: '{{.path}} listens on 127.0.0.1, which the proxy cannot reach: listen on 0.0.0.0, at the port in $PORT'
-- {if: not (or .port .reads_port .rocket .own_dockerfile), mark: guessed_port}
+- {source: '.*\.rs', match: 'dotenv\(\)\s*(?:\.(?:expect|unwrap)\(|\?)', mark: needs_dotenv}
+- if: not .reads_port
+  source: '.*\.rs'
+  match: '(?:"(?:0\.0\.0\.0|127\.0\.0\.1|localhost)(?::|",\s*)|(?:\[(?:0|127)(?:, [01])+\]|\[0; [48]\]|new\((?:0|127)(?:, [01])+\)|UNSPECIFIED|LOCALHOST)(?:\.into\(\)|\))?,\s*|"\[::1?\]:|"::",\s*)(\d{2,5})\b'
+  except: '3306|5432|6379'
+  as: port
+- {source: '.*\.rs', match: '0\.0\.0\.0|0, 0, 0, 0\b|UNSPECIFIED|\[::\]', mark: is_reachable}
+- {if: not (or .is_reachable .rocket), source: '.*\.(?:rs|toml|ya?ml)|\.env\..*', match: '127(?:\.0\.0\.|, 0, 0, )1|LOCALHOST|"localhost|\[::1\]', set: {loopback: '{{.path}}'}}
+- {if: not .rocket, source: '.*\.rs', match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])', set: {loopback: '{{.path}}'}}
+- {if: not (or .reads_port .rocket .own_dockerfile), mark: guessed_port}

@@ -1,3 +1,4 @@
+- {text: '{{.web}}', match: '^(?:python3? -m (?:SimpleHTTPServer|http\.server)|bin/boot|bin/start-nginx)', replace: {web: ''}}
 - {if: not .web, file: 'index\.html', set: {site: .}, mark: serves_source}
 - {if: not .web, file: '(public|dist|site|www|html|docs|src)/index\.html', as: site, mark: serves_source}
 - {add: {ignored: 'README* **/node_modules'}}

@@ -4,7 +4,7 @@ services:
 
 {{end}}
   {{$service.name}}:
-    build: .
+    build: {{if $.context}}./{{$.context}}{{else}}.{{end}}
     pull_policy: build
 {{if $service.command}}
     command: {{literal (exec $service.command)}}

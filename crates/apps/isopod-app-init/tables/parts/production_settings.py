@@ -4,6 +4,9 @@ import os
 from urllib.parse import unquote, urlsplit
 
 os.environ.setdefault("SECRET_KEY", os.environ["DJANGO_SECRET_KEY"])
+{{if and .sqlite .parses_url}}
+os.environ.setdefault("DATABASE_URL", "sqlite:////data/db.sqlite3")
+{{end}}
 
 from {{.settings}} import *  # noqa: E402, F403
 
@@ -16,7 +19,7 @@ SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = ALLOWED_HOSTS != ["localhost"]
 
 database = globals().setdefault("DATABASES", {}).setdefault("default", {})
-if "DATABASE_URL" in os.environ:
+if not os.environ.get("DATABASE_URL", "sqlite").startswith("sqlite"):
     url = urlsplit(os.environ["DATABASE_URL"])
     backend = "mysql" if url.scheme.startswith("mysql") else "postgresql"
     # A backend of the same family, such as PostGIS, stays.
@@ -34,6 +37,7 @@ if "DATABASE_URL" in os.environ:
 {{if .sqlite}}
 elif "sqlite" in database.get("ENGINE", ""):
     database["NAME"] = "/data/db.sqlite3"
+    database.get("OPTIONS", {}).pop("sslmode", None)
 {{end}}
 {{if .media}}
 

@@ -370,9 +370,238 @@ fn a_secret_that_own_rules_let_into_the_image_is_named() {
 }
 
 #[test]
-fn a_server_on_loopback_is_named() {
+fn a_server_on_loopback_gets_a_relay() {
+    let relayed = ["listens on 127.0.0.1", "ENV PORT=8820", "TCP:localhost:8820", "port: 8000"];
     let source = ("src/main.rs", "SocketAddr::new(Ipv4Addr::new(127, 0, 0, 1).into(), 8820)");
-    check(&[("Cargo.toml", "[package]\nname = 'a'"), source], "web", &["listens on 127.0.0.1"]);
+    check(&[("Cargo.toml", "[package]\nname = 'a'"), source], "web", &relayed);
+    check(&[("go.mod", ""), ("main.go", "func main() { Run(\"localhost:8820\")")], "web", &relayed);
+    let default = ("main.go", "func main() { or(\"ADDRESS\", \"127.0.0.1:8820\")");
+    check(&[("go.mod", ""), default], "web", &relayed);
+    let manifest = ("package.json", r#"{"scripts": {"start": "node ."}}"#);
+    check(&[manifest, ("index.js", "app.listen(8820, 'localhost')")], "web", &relayed);
+    let script = [("requirements.txt", "flask"), ("Procfile", "web: python app.py")];
+    check(&[script[0], script[1], ("app.py", "app.run(port=8820)")], "web", &relayed);
+
+    check(&[manifest, ("index.js", "app.listen(8820)")], "web", &["!socat"]);
+}
+
+#[test]
+fn a_port_in_the_settings_or_the_readme_is_found() {
+    for file in [
+        ("config/app.yaml", "db:\n  port: 5432\nhttp:\n  port: 7001"),
+        ("flags.go", r#"flag.StringVar(&port, "port", getEnv("NUMBER", "7001"), "")"#),
+        ("README.md", "Open http://localhost:7001/"),
+    ] {
+        let tested = ("a_test.go", "Run(\":9999\")");
+        let files = [("go.mod", ""), ("main.go", "func main() {}"), tested, file];
+        check(&files, "web", &["port: 7001", "!--port"]);
+    }
+}
+
+#[test]
+fn variables_get_the_names_that_the_source_reads() {
+    let node = |dependency: &str, source, services, parts| {
+        let manifest =
+            serde_json::json!({"scripts": {"start": "node ."}, "dependencies": {dependency: "8"}});
+        let tested = ("test/a.js", "process.env.COOKIE_SECRET");
+        let files = [("package.json", &*manifest.to_string()), ("lib/a.js", source), tested];
+        check(&files, services, parts);
+    };
+    node(
+        "mongoose",
+        "process.env.MONGO_URI, process.env.JWT_SECRET, process.env.STRIPE_SECRET",
+        "mongo web",
+        &["MONGO_URI: mongodb://app:", "- JWT_SECRET", "!STRIPE", "!COOKIE"],
+    );
+    node(
+        "mysql",
+        "process.env.DB_HOST, process.env['DB_PASS']",
+        "mariadb web",
+        &["DB_HOST: mariadb", "DB_PASS: ${MARIADB_PASSWORD:?}"],
+    );
+    node("pg", "host: env.DB_HOST", "postgres web", &["DB_HOST: postgres"]);
+    node(
+        "redis",
+        "connect({url: 'redis://127.0.0.1'})",
+        "redis web",
+        &["lib/a.js names a database"],
+    );
+
+    let settings = "A = ['django.contrib.staticfiles', config('DEBUG'), os.environ['DB_PASSWORD']]";
+    check(
+        &[DJANGO, &[("requirements.txt", "psycopg2"), ("shop/settings.py", settings)]].concat(),
+        "postgres release web",
+        &["DEBUG=0 ", "DB_PASSWORD=build ", "DB_PASSWORD: ${POSTGRES_PASSWORD:?}"],
+    );
+    check(
+        &[
+            ("Cargo.toml", "[package]\nname = 'a'\n[dependencies]\nrocket = '1'\npostgres = '1'"),
+            ("src/main.rs", "#[database(\"todo\")] dotenv().unwrap()"),
+        ],
+        "postgres web",
+        &["ROCKET_DATABASES: \"{todo={url=\\\"postgresql://app:", "RUN touch .env"],
+    );
+}
+
+#[test]
+fn sqlite_and_uploads_outlive_a_release() {
+    let flask = |source| [("requirements.txt", "flask\nflask-sqlalchemy"), ("app.py", source)];
+    let kept = ["- data:/data", "create_all()", "!start-first", "!each release deletes"];
+    check(
+        &flask("app = Flask()\napp.config['SQLALCHEMY_DATABASE_URI'] = 'sqlite:///todo.db'"),
+        "web",
+        &[&kept[..], &["for file in todo.db instance/todo.db;"]].concat(),
+    );
+    check(
+        &flask("app = Flask()\nURI = os.getenv('DATABASE_URL')"),
+        "web",
+        &[&kept[..], &["DATABASE_URL: sqlite:////data/app.db"]].concat(),
+    );
+    check(&flask("app = Flask()"), "web", &["each release deletes"]);
+    check(
+        &[("index.php", ""), ("public/uploads/.gitkeep", "")],
+        "web",
+        &["- uploads:/app/public/uploads", "mkdir -p public/uploads"],
+    );
+}
+
+#[test]
+fn old_dependencies_get_the_tools_of_their_time() {
+    let node = |dependency| {
+        format!(
+            r#"{{"engines": {{"node": ">=8"}}, "scripts": {{"start": "nodemon a.js"}}, "dependencies": {{{dependency}}}}}"#
+        )
+    };
+    check(
+        &[
+            ("package.json", &node(r#""node-sass": "^4.1", "mongoose": "~4.2""#)),
+            ("package-lock.json", r#"{"lockfileVersion": 1}"#),
+        ],
+        "mongo web",
+        &["node:14-slim", "ci --legacy-peer-deps", "mongo:4.4", r#"["node", "a.js"]"#],
+    );
+    check(&[("package.json", &node(r#""nuxt": "^2.1""#))], "web", &["node:16", r#"["nuxt", "#]);
+    check(
+        &[("requirements.txt", "Flask==1.1.2\npkg-resources==0.0.0"), ("app.py", "app = Flask()")],
+        "web",
+        &["python:3.9-slim", "'jinja2<3'", "RUN sed "],
+    );
+    check(
+        &[
+            ("Gemfile", "gem 'sinatra'"),
+            ("Gemfile.lock", "    sinatra (1.4.8)\nBUNDLED WITH\n   1.17.3"),
+            ("config.ru", ""),
+        ],
+        "web",
+        &["ruby:2.7-slim", "bundler --version 1.17.3", "!bundle add"],
+    );
+    check(
+        &[
+            ("Cargo.toml", "[package]\nname = 'a'"),
+            ("Cargo.lock", "name = \"time\"\nversion = \"0.3.30\""),
+            ("src/main.rs", ""),
+        ],
+        "web",
+        &["rust:1.79 "],
+    );
+}
+
+#[test]
+fn a_missing_server_or_manifest_is_supplied() {
+    check(&[("Gemfile", "gem 'sinatra'"), ("config.ru", "")], "web", &["bundle add puma\n"]);
+    check(
+        &[("_config.yml", ""), ("_layouts/page.html", ""), ("index.html", "")],
+        "web",
+        &["gem \"github-pages\"", "jekyll build"],
+    );
+    check(
+        &[(
+            "app.py",
+            "import os\nimport private\nfrom flask_login import a\nimport flask\napp = Flask()",
+        )],
+        "web",
+        &["pip install flask-login flask gunicorn", "write a requirements.txt"],
+    );
+    check(&[("main.go", "func main() {}")], "web", &["go mod init app && go mod tidy"]);
+    check(&[("files.php", "<html> new ZipArchive")], "web", &["Index files.php", "opcache zip"]);
+    check(
+        &[("composer.json", r#"{"require": {"php": ">=8"}}"#), ("index.php", "")],
+        "web",
+        &["!composer install"],
+    );
+}
+
+#[test]
+fn java_without_an_archive_that_runs() {
+    check(&[("pom.xml", "<packaging>war</packaging>")], "web", &["tomcat:9-jre8-temurin", "/ROOT"]);
+    check(&[("pom.xml", "<packaging>war</packaging>jakarta.servlet")], "web", &["tomcat:11-jre21"]);
+    check(
+        &[
+            ("pom.xml", "<artifactId>spark-core</artifactId>"),
+            ("src/main/java/com/example/shop/Main.java", "static void main(String[] a) {}"),
+        ],
+        "web",
+        &["dependency:copy-dependencies", "dependency/* com.example.shop.Main", "port: 4567"],
+    );
+}
+
+#[test]
+fn compiled_languages_get_their_assets_and_migrations() {
+    let assets = ("package.json", r#"{"scripts": {"build": "tailwindcss"}}"#);
+    check(
+        &[("go.mod", "github.com/a-h/templ v0.3.1"), ("main.go", "func main() {}"), assets],
+        "web",
+        &["--from=assets /app .", "templ@v0.3.1 generate"],
+    );
+
+    let manifest = "[package]\nname = 'a'\n[dependencies]\nsqlx = {features = ['postgres']}";
+    let rust =
+        |source| [("Cargo.toml", manifest), ("migrations/1.sql", ""), ("src/main.rs", source)];
+    check(&rust(""), "postgres release web", &["install sqlx-cli", "!database setup"]);
+    check(
+        &rust("migrate!(); query!()"),
+        "postgres web",
+        &["sqlx database setup", "!has no database"],
+    );
+}
+
+#[test]
+fn a_site_with_another_tool() {
+    let gulp = r#"{"scripts": {"start": "gulp serve", "build": "gulp"}, "devDependencies": {"gulp": "4"}}"#;
+    check(&[("package.json", gulp), ("dist/index.html", "")], "web", &["/app/dist /srv/site"]);
+    check(&[("package.json", gulp), ("index.html", "")], "web", &["rm -rf node_modules", "=404"]);
+    check(
+        &[("Procfile", "web: python -m http.server $PORT"), ("index.html", "")],
+        "web",
+        &[" . /srv/site"],
+    );
+}
+
+#[test]
+fn the_only_application_in_a_subdirectory_is_built() {
+    let manifest = r#"{"scripts": {"start": "node ."}}"#;
+    let files = [
+        ("server/package.json", manifest),
+        ("server/.dockerignore", "private"),
+        ("examples/package.json", manifest),
+        ("mail/index.html", ""),
+    ];
+    let directory = Directory::with(&files);
+    directory.init("--write").unwrap();
+    assert_has(&directory.read("compose.yaml"), &["build: ./server\n"]);
+    assert_has(&directory.read("server/Dockerfile"), &["FROM node"]);
+    assert_has(&directory.read("server/.dockerignore"), &["**/.env", "private"]);
+
+    let two = Directory::with(&[files[0], ("admin/package.json", manifest)]);
+    assert_has(&two.init("--write").unwrap_err(), &["admin, server", "isopod init DIR"]);
+}
+
+#[test]
+fn an_ignored_script_stays_ignored() {
+    let directory =
+        Directory::with(&[("index.php", ""), ("config.php", ""), (".dockerignore", "config.php")]);
+    directory.init("--write").unwrap();
+    assert!(IgnoreList::parse(&directory.read(".dockerignore")).unwrap().excludes("config.php"));
 }
 
 #[test]
