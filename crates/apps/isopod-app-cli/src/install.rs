@@ -13,7 +13,7 @@ use super::console::{Console, warn};
 pub(super) static FLAGS: &[Flag] =
     &[boolean("install", ' ', "Install this isopod on an ssh:// server that has none")];
 
-/// Makes sure that a server has an engine. One with only Docker keeps that, unless `--install` is given.
+/// Makes sure that a server has an engine. One whose Docker answers keeps that, unless `--install` is given.
 pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<()> {
     let endpoint = &session.client.endpoint;
     let is_requested = flags.on("install");
@@ -33,15 +33,17 @@ pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<(
     };
     let machine = match (probe(endpoint).await, failure) {
         (Ok(machine), None) if machine.has_isopod => return Ok(()),
-        (Ok(machine), Some(error)) if machine.has_isopod || machine.has_docker => {
-            return Err(error.into());
-        }
+        (Ok(machine), Some(error)) if machine.has_isopod => return Err(error.into()),
         (Err(_), Some(error)) => return Err(error.into()),
         (machine, _) => machine?,
     };
 
-    if !is_requested && (flags.given("install") || flags.on("dry-run") || !is_confirmed(session)) {
-        bail!("{endpoint} has no isopod: install its package there, or add --install");
+    let lack = match machine.has_docker {
+        true => format!("{endpoint} has no isopod, and no Docker answers there"),
+        false => format!("{endpoint} has no isopod"),
+    };
+    if !is_requested && (flags.given("install") || flags.on("dry-run") || !is_confirmed(&lack)) {
+        bail!("{lack}: install isopod's package there, or add --install");
     }
     let console = Console::new(flags);
     console.report(Event::Watch(&format!("Server {endpoint}  Installing isopod")));
@@ -64,8 +66,7 @@ pub(super) async fn explained<T>(session: &Session, result: Result<T>) -> Result
     result
 }
 
-fn is_confirmed(session: &Session) -> bool {
-    let endpoint = &session.client.endpoint;
-    let question = format!("{endpoint} has no isopod. Install this one, with its systemd units?");
+fn is_confirmed(lack: &str) -> bool {
+    let question = format!("{lack}. Install this isopod, with its systemd units?");
     stdin_is_terminal() && stderr().is_terminal() && super::console::ask(&question)
 }

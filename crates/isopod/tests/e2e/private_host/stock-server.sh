@@ -26,6 +26,12 @@ write 9001
 
 fails 'add --install' isopod up --host ssh://me@server.test
 fails 'has no isopod' sh -c 'echo value | isopod env set --host ssh://me@server.test --no-release KEY'
+
+# Docker's command line without a daemon is no engine either.
+printf '#!/bin/sh\nexit 1\n' >/usr/bin/docker
+chmod 755 /usr/bin/docker
+fails 'no Docker answers there: install' isopod up --host ssh://me@server.test
+rm /usr/bin/docker
 test ! -e /usr/bin/isopod
 fails 'no such image: demo' isopod up --host ssh://me@server.test --install
 test -f /usr/lib/systemd/system/isopod.service
