@@ -114,6 +114,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn secrets_are_private_and_outside_the_build_context() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let root = tempfile::tempdir().expect("a directory");
+        let application = Application::open(root.path(), "blog").expect("a name");
+        application.prepare().expect("folders");
+
+        keep_secrets(&application, "A=first\n").expect("a file");
+        assert_eq!(application.files().read_dir().expect("a listing").count(), 0);
+        let kept = application.folder.join(SECRETS_FILE).metadata().expect("a file");
+        assert_eq!(kept.permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
     fn a_second_attempt_keeps_the_secrets_and_the_users_settings() {
         let root = tempfile::tempdir().expect("a directory");
         let application = Application::open(root.path(), "blog").expect("a name");
