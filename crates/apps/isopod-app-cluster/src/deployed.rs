@@ -74,7 +74,7 @@ impl Reach {
         }
     }
 
-    async fn connect(self, address: &Address) -> Result<Option<Connection>> {
+    pub(crate) async fn connect(self, address: &Address) -> Result<Option<Connection>> {
         let policy = match self {
             Self::Named => Policy::Running,
             Self::OwnOnly => Policy::OwnOnly,
@@ -95,6 +95,15 @@ impl Deployed {
             ensure_not_hidden(&address, name).await?;
             return Ok(None);
         };
+        Ok(Some(Self::read(address, connection, name, services).await))
+    }
+
+    pub(crate) async fn read(
+        address: Address,
+        connection: Connection,
+        name: &str,
+        services: &[String],
+    ) -> Self {
         let query = address.query(name);
 
         // Without the record, a service is shown by the name of its objects.
@@ -102,11 +111,16 @@ impl Deployed {
         let known = history.iter().flat_map(History::services).chain(services);
         let services = known.map(|it| (object_name(it), it.clone())).collect();
         let record = history.map(|it| it.application).map_err(|error| format!("{error:#}"));
-        Ok(Some(Self { address, record, connection, query, name: name.to_owned(), services }))
+        Self { address, record, connection, query, name: name.to_owned(), services }
+    }
+
+    /// Returns the name of the service whose objects have this name.
+    pub(crate) fn service_of<'a>(&'a self, workload: &'a str) -> &'a str {
+        self.services.get(workload).map_or(workload, String::as_str)
     }
 
     /// Returns the pods as containers, sorted by service and age.
-    pub(super) async fn containers(&self) -> Result<Vec<ContainerSummary>> {
+    pub async fn containers(&self) -> Result<Vec<ContainerSummary>> {
         let client = &self.connection.client;
         let all = client.list(&Resource::PODS, &self.query).await?;
         let services = client.list(&Resource::SERVICES, &self.query).await?;

@@ -24,6 +24,13 @@ pub(crate) struct Flaw {
     pub(crate) is_outage: bool,
 }
 
+impl Flaw {
+    /// Returns the service, if the flaw is that it has no container.
+    pub(crate) fn missing_service(&self) -> Option<&str> {
+        self.key.strip_prefix("service ")
+    }
+}
+
 /// Returns whether an application is meant to run on this engine. `all` lists the engine's containers.
 pub(crate) fn is_deployed(application: &Application, all: &[Value]) -> bool {
     application.place == Place::Engine

@@ -14,6 +14,7 @@ use isopod_kube_diagnosis::Coverage;
 use isopod_kube_inspect::{Api, ApiOptions, Survey};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::ConfigMap;
+use serde_json::Value;
 
 use crate::parts::TIMEOUT;
 use crate::processes::Process;
@@ -40,6 +41,12 @@ impl Cluster {
         Ok(Self(Survey::new(api, namespace.as_ref().unwrap_or(&config.namespace), given)))
     }
 
+    /// Uses a connection that exists.
+    pub(crate) fn of(client: Client, namespace: &str) -> Self {
+        let options = ApiOptions { timeout: Some(REQUEST_TIMEOUT), ..ApiOptions::default() };
+        Self(Survey::new(Api::new(client, options), namespace, []))
+    }
+
     pub(crate) fn client(&self) -> &Client {
         self.0.api.connection()
     }
@@ -53,6 +60,16 @@ impl Cluster {
         let limit = if coverage == Coverage::Availability { TIMEOUT } else { DIAGNOSIS_TIMEOUT };
         in_time(limit, async {
             Ok(self.conceal(self.0.everything(namespace, coverage).await?).await)
+        })
+        .await
+    }
+
+    /// Diagnoses objects of the own namespace.
+    pub(crate) async fn diagnose_objects(&self, objects: &[Value]) -> Result<Report> {
+        in_time(DIAGNOSIS_TIMEOUT, async {
+            let mut whole = Report::default();
+            self.0.objects(objects).await?.0.into_iter().for_each(|report| whole.merge(report));
+            Ok(self.conceal(whole).await)
         })
         .await
     }

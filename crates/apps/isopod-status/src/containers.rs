@@ -5,7 +5,7 @@ pub(crate) mod health;
 use std::collections::BTreeMap;
 
 use isopod_client::Client;
-use isopod_client::api::apps::{Application, ServiceKind, is_fork};
+use isopod_client::api::apps::{Application, ServiceKind};
 use isopod_compose::labels;
 use isopod_engine_diagnosis::{Ailment, name_of, survey};
 use isopod_yaml::lenient::text;
@@ -38,10 +38,14 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    pub(crate) async fn gather(client: &Client, mut all: Vec<Value>) -> Self {
+    /// Examines the containers of `all` that belong to a wanted project, or to none.
+    pub(crate) async fn gather(
+        client: &Client,
+        mut all: Vec<Value>,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Self {
         all.retain(|container| label(container, TRIAL_LABEL).is_none());
-        // A fork is cut off, so its services may well fail, and nobody is to be woken for that.
-        all.retain(|container| !label(container, labels::PROJECT).is_some_and(is_fork));
+        all.retain(|container| label(container, labels::PROJECT).is_none_or(is_wanted));
         let mut evidence = Self { all, ..Self::default() };
 
         let inspect = async {
@@ -52,7 +56,7 @@ impl Evidence {
 
             let listing = listing?;
             evidence.applications = listing.records;
-            evidence.applications.retain(|application| application.fork.is_none());
+            evidence.applications.retain(|application| is_wanted(&application.name));
             evidence.unreadable = listing.unreadable;
             evidence.jobs = crate::jobs::on_engine(client, None, &evidence.all).await?;
             Ok(())
@@ -62,7 +66,7 @@ impl Evidence {
         }
 
         evidence.routes = Sites::examine(client, &Vec::from_iter(&evidence.all), true).await.faults;
-        evidence.routes.retain(|fault| !is_fork(&fault.service));
+        evidence.routes.retain(|it| is_wanted(it.service.split('/').next().unwrap_or_default()));
         evidence
     }
 

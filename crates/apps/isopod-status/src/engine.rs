@@ -1,6 +1,7 @@
 //! The reports that come from the Engine API: the engine, its containers, and swarm.
 
 use anyhow::{Result, anyhow};
+use isopod_client::api::apps::is_fork;
 use isopod_client::{Client, Endpoint};
 use isopod_command::Parsed;
 use isopod_yaml::lenient::{items, text};
@@ -41,7 +42,8 @@ async fn examine(flags: &Parsed, depth: Depth) -> Result<Vec<Report>> {
     }
 
     let all = in_time(async { Ok(isopod_engine_diagnosis::list_all(client).await?) }).await?;
-    let mut evidence = Evidence::gather(client, all).await;
+    // A fork is cut off, so its services may well fail, and nobody is to be woken for that.
+    let mut evidence = Evidence::gather(client, all, &|project| !is_fork(project)).await;
     evidence.failed_backup = crate::outlook::failed_backup(client, &info);
     let engine = engine(client, &info, evidence.proxy_faults().collect());
 

@@ -20,6 +20,7 @@ mod engine;
 mod explain;
 mod failed_requests;
 mod forecast;
+mod health;
 mod jobs;
 mod log_level;
 mod machine;
@@ -44,8 +45,9 @@ use anyhow::Result;
 use isopod_command::output::{is_broken_pipe, stderr};
 use isopod_command::{Command, Flag, Program, Request, text};
 
-pub use containers::health::health;
+pub use containers::health::{findings as engine_findings, health as engine_health};
 pub use explain::names_containers;
+pub use health::cluster::{findings as cluster_findings, health as cluster_health};
 pub use parts::Probes;
 
 /// A command, which returns its exit code.

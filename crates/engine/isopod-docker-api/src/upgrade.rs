@@ -1,10 +1,11 @@
-//! Connections that speak HTTP/2 after one request of HTTP/1.1: BuildKit's way to have gRPC on the
-//! engine's socket.
+//! Connections that speak another protocol after one request of HTTP/1.1: BuildKit's gRPC, and the
+//! WebSockets of the site's server.
 
 use crate::connection::Connection;
 use crate::error::{ApiError, ApiResult};
 use bytes::Bytes;
-use http::{HeaderMap, header};
+use http::{HeaderMap, Response, header};
+use hyper_util::rt::TokioIo;
 use std::fmt;
 use std::future::Future;
 use std::io::{self, Cursor};
@@ -20,7 +21,10 @@ pub(crate) type Upgraded = Join<Chain<Cursor<Bytes>, ReadHalf<Connection>>, Writ
 type Served = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The handler of an upgraded connection.
-pub(crate) struct Upgrade(Box<dyn FnOnce(Upgraded) -> Served + Send>);
+pub(crate) struct Upgrade {
+    head: Vec<u8>,
+    serve: Box<dyn FnOnce(Upgraded) -> Served + Send>,
+}
 
 impl fmt::Debug for Upgrade {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -41,14 +45,33 @@ impl Upgrade {
         if protocol != Some(b"h2c") {
             return Err(ApiError::bad_request("expected the header \"Upgrade: h2c\""));
         }
-        Ok(Self(Box::new(move |stream| Box::pin(serve(stream)))))
+        Ok(Self { head: ANSWER.into(), serve: Box::new(move |stream| Box::pin(serve(stream))) })
+    }
+
+    /// Passes on another server's `101 Switching Protocols`, and then the bytes in both directions.
+    pub(crate) fn tunnel<B>(mut answer: Response<B>) -> Self {
+        let mut head = b"HTTP/1.1 101 Switching Protocols\r\n".to_vec();
+        for (name, value) in answer.headers() {
+            head.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+        }
+        head.extend(b"\r\n");
+
+        let server = hyper::upgrade::on(&mut answer);
+        let serve = |mut client: Upgraded| -> Served {
+            Box::pin(async move {
+                let Ok(server) = server.await else { return };
+                // An error ends the tunnel like a close, which both sides see.
+                tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(server)).await.ok();
+            })
+        };
+        Self { head, serve: Box::new(serve) }
     }
 
     /// Does it. `ahead` is what the client sent after its request.
     pub(crate) async fn run(self, mut stream: Connection, ahead: Bytes) -> io::Result<()> {
-        stream.write_all(ANSWER).await?;
+        stream.write_all(&self.head).await?;
         stream.flush().await?;
-        (self.0)(rewind(stream, ahead)).await;
+        (self.serve)(rewind(stream, ahead)).await;
         Ok(())
     }
 }

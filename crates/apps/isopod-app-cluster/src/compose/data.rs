@@ -27,8 +27,9 @@ use isopod_kube_types::core::{self, HostPathType, NodeSelectorOperator, Volume};
 use isopod_kube_workload::object_name;
 use serde_json::json;
 
+pub(crate) use self::annotation::read;
 use self::annotation::{ANNOTATION_PREFIX, write};
-pub(super) use self::annotation::{all_locations, forget, read};
+pub(super) use self::annotation::{all_locations, forget};
 pub(crate) use self::guard::{
     Mounts, check, claim_source, compare, foreign_writers, written_sources,
 };
@@ -37,7 +38,7 @@ use super::{data_node, data_node_annotation, placement, rollout, warn};
 use crate::lifecycle::{Controller, host_path, view};
 
 /// The locations by their paths within the project.
-type Locations = BTreeMap<PathBuf, DataLocation>;
+pub(crate) type Locations = BTreeMap<PathBuf, DataLocation>;
 
 /// Redirects a project's relative paths to its data, and tells the conversion which nodes have it.
 pub(crate) async fn place(

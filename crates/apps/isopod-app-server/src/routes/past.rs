@@ -27,7 +27,7 @@ const SCOPE_NAMES: [&str; 5] = ["cluster", "namespace", "kubeconfig", "context",
 
 /// A query with the parameters of a [`Scope`], and those of a route. Each refuses unknown ones, which
 /// serde cannot do for a flattened struct.
-pub(super) struct Scoped<Q>(Scope, Q);
+pub(super) struct Scoped<Q>(pub(super) Scope, pub(super) Q);
 
 /// Returns an application's metrics and events of up to 30 days.
 #[utoipa::path(

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use http::{Request, StatusCode};
+use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use isopod_app::{
     CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, RECORD_FILE, RESTORES_DIRECTORY,
@@ -29,6 +29,7 @@ use crate::api::Api;
 use crate::call::Reply;
 use crate::error::{ApiError, ApiResult};
 use crate::listen::Listener;
+use crate::upgrade::Upgrade;
 
 const SYSTEM_SOCKET: &str = "/run/isopod.sock";
 /// The longest gap in the timeline after the server was killed.
@@ -72,7 +73,11 @@ pub(crate) fn forward(
 
 async fn pass_on(api: &Arc<Api>, request: Request<Incoming>) -> ApiResult<Reply> {
     let answer = async { crate::delegate::forward(connect(api).await?, request).await };
-    answer.await.map(Reply::Http).map_err(|error| {
+    let reply = |answer: Response<_>| match answer.status() {
+        StatusCode::SWITCHING_PROTOCOLS => Reply::Upgrade(Upgrade::tunnel(answer)),
+        _ => Reply::Http(answer),
+    };
+    answer.await.map(reply).map_err(|error| {
         let message = format!("the site's server has failed: {}", isopod_base::chain(&error));
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     })

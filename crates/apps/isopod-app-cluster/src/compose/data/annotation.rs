@@ -33,11 +33,7 @@ fn annotation(project: &str) -> String {
 }
 
 /// Returns the locations that the namespace records for a project.
-pub(in crate::compose) async fn read(
-    client: &Client,
-    query: &Query,
-    project: &str,
-) -> Result<Locations> {
+pub(crate) async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
     let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
     {
         // The namespace is somebody else's, so only the controllers have the locations, as in `write`.

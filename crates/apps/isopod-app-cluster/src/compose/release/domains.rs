@@ -117,7 +117,7 @@ fn is_of_same_project(one: &Ingress, other: &impl Meta) -> bool {
 }
 
 /// Returns the host and path of each rule.
-pub(super) fn urls(ingress: &Ingress) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn urls(ingress: &Ingress) -> impl Iterator<Item = (&str, &str)> {
     ingress.spec.rules.iter().flat_map(|rule| {
         let paths = rule.http.iter().flat_map(|http| &http.paths);
         paths.map(|path| (rule.host.as_str(), if path.path.is_empty() { "/" } else { &path.path }))

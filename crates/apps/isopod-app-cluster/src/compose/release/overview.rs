@@ -21,7 +21,7 @@ use crate::compose::review::running_source;
 use crate::compose::rollout::Options;
 use crate::compose::{History, history};
 use crate::manifests::label;
-use crate::{Address, MANAGER, jobs};
+use crate::{Address, Deployed, MANAGER, jobs};
 
 const CONCURRENT_APPLICATIONS: usize = 16;
 /// The time for judging all applications.
@@ -93,6 +93,22 @@ impl Overview {
     }
 }
 
+impl Deployed {
+    /// Returns the problem, if any, of each service that runs for good and is neither stopped nor starting.
+    pub async fn faults(&self) -> Result<BTreeMap<String, Option<String>>> {
+        let client = &self.connection.client;
+        faults(client, &mut History::read(client, &self.query).await?).await
+    }
+}
+
+async fn faults(
+    client: &Client,
+    history: &mut History,
+) -> Result<BTreeMap<String, Option<String>>> {
+    let application = history.application.clone();
+    service::faults(&ClusterSite::new(client, history, &Options::default()), &application).await
+}
+
 async fn history_of(client: &Client, record: &Application, namespace: &str) -> Result<History> {
     let address = Address { namespace: Some(namespace.to_owned()), ..Address::default() };
     History::read(client, &address.query(&record.name)).await
@@ -113,11 +129,8 @@ async fn find_open_ports(client: &Client, record: &Application) -> Result<Vec<Lo
 async fn judge(client: &Client, record: &Application) -> Result<Vec<WorkloadVerdict>> {
     let Place::Cluster { namespace } = &record.place else { return Ok(Vec::new()) };
     let mut history = history_of(client, record, namespace).await?;
-    let application = history.application.clone();
-    let Some(current) = application.current else { return Ok(Vec::new()) };
-
-    let site = ClusterSite::new(client, &mut history, &Options::default());
-    let faults = service::faults(&site, &application).await?;
+    let Some(current) = history.application.current else { return Ok(Vec::new()) };
+    let faults = faults(client, &mut history).await?;
 
     let services = history.model(current)?;
     let verdicts = faults.into_iter().filter_map(|(name, problem)| {
