@@ -223,18 +223,21 @@ impl Storage for Gcs {
     }
 
     fn unlock(&self, workspace: &str, info: &LockInfo) -> Result<(), BackendError> {
-        let generation = self.held().take().unwrap_or_else(|| info.id.clone());
+        let held = self.held().take();
+        let is_own = held.is_some();
+        let generation = held.unwrap_or_else(|| info.id.clone());
         if !generation.parse::<u64>().is_ok_and(|number| number > 0) {
             return Err(BackendError::LockIdNotNumeric(generation.to_string()));
         }
 
         let rest = format!("/{}?ifGenerationMatch={generation}", self.name(workspace, LOCK_SUFFIX));
         let answer = self.send("DELETE", &rest, &[], &[])?;
-        if answer.status == 412 {
-            return Err(BackendError::LockIdUnknown(generation.to_string()));
+        match answer.status {
+            // A request that is repeated after a lost answer finds no lock, or that of the next run.
+            412 if is_own => Ok(()),
+            412 => Err(BackendError::LockIdUnknown(generation)),
+            _ => Ok(answer.optional().map(drop)?),
         }
-        answer.optional()?;
-        Ok(())
     }
 
     fn location(&self, workspace: &str) -> Option<String> {

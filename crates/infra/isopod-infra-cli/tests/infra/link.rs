@@ -84,7 +84,8 @@ fn gcs(seeds: Range<u64>) {
 fn states_cross_a_faulty_link() {
     std::thread::scope(|scope| {
         for backend in [http, s3, gcs] {
-            scope.spawn(move || backend(0..2));
+            // Seed 7 loses the answer to the release of a lock in GCS.
+            scope.spawn(move || backend(6..8));
         }
     });
 }
