@@ -166,7 +166,7 @@ pub async fn own(repository: &str) -> Option<AuthConfig> {
 ///
 /// The engine's answer would cost a pull of Docker Hub's quota at every `up`, and this costs none.
 /// A failure decides nothing, since the registry may be known only to the engine.
-async fn is_public_here(image: &str) -> bool {
+pub async fn is_public_here(image: &str) -> bool {
     let request = async {
         let mut config = Config::from_environment().ok()?;
         config.retry.attempts = 1;

@@ -215,6 +215,10 @@ async fn is_private(engine: &Engine, connection: &Connection, image: &str) -> Re
     if !image.contains('@') && is_made_on_a_node(connection, image).await {
         return Ok(false);
     }
+    if logins::is_public_here(image).await {
+        return Ok(false);
+    }
+
     let path = format!("/distribution/{}/json", image_path(image));
     match engine.client.get::<serde_json::Value>(&path).await {
         Ok(_) => Ok(false),
