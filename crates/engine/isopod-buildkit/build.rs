@@ -7,6 +7,7 @@ const FILES: &[&str] = &[
     "content.proto",
     "control.proto",
     "gateway.proto",
+    "policy.proto",
     "session.proto",
     "secrets.proto",
     "upload.proto",

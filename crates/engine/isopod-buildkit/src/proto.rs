@@ -12,6 +12,7 @@ pub use packages::containerd::services::content::v1 as content;
 pub use packages::moby::buildkit::secrets::v1 as secrets;
 pub use packages::moby::buildkit::v1 as control;
 pub use packages::moby::buildkit::v1::frontend as gateway;
+pub use packages::moby::buildkit::v1::sourcepolicy::policysession as policy;
 pub use packages::moby::filesync::v1 as session;
 pub use packages::moby::sshforward::v1 as ssh;
 pub use packages::moby::upload::v1 as upload;

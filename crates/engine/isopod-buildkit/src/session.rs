@@ -1,5 +1,7 @@
 //! One session: calls to the client that asked for a build.
 
+use crate::proto::policy::CheckPolicyRequest;
+use crate::proto::policy::policy_verifier_client::PolicyVerifierClient;
 use crate::proto::secrets::GetSecretRequest;
 use crate::proto::secrets::secrets_client::SecretsClient;
 use crate::proto::session::CredentialsRequest;
@@ -155,9 +157,17 @@ impl Session {
         tokio::try_join!(answered, asked).map(drop)
     }
 
-    /// Reports whether the client expects to approve each source of the build.
-    pub fn has_source_policy(&self) -> bool {
+    /// Reports whether the client offers to approve each source of the build.
+    pub fn checks_sources(&self) -> bool {
         self.methods.iter().any(|method| method.ends_with(".policyverifier/checkpolicy"))
+    }
+
+    /// Reports whether it has a policy for that. For a remote context or an archive, some releases of
+    /// buildx make the offer without one. They then allow even a request without a source, which any
+    /// policy refuses.
+    pub async fn has_source_policy(&self) -> bool {
+        let mut client = PolicyVerifierClient::with_origin(self.caller.clone(), Caller::origin());
+        !matches!(in_time(client.check_policy(CheckPolicyRequest {})).await, Ok(Some(_)))
     }
 
     pub(crate) fn offers(&self, method: &str) -> bool {

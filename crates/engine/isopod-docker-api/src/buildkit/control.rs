@@ -41,6 +41,11 @@ impl Control for Server {
     ) -> Result<Response<SolveResponse>, Status> {
         let mut request = request.into_inner();
         let build = self.0.buildkit.builds.begin(&request.r#ref, &request.session)?;
+        if request.source_policy.as_ref().is_some_and(|rules| !rules.is_empty()) {
+            return Err(Status::unimplemented(
+                "source policies are not supported: unset EXPERIMENTAL_BUILDKIT_SOURCE_POLICY to go without",
+            ));
+        }
         let target = if request.frontend.is_empty() {
             build.returned().await?
         } else {

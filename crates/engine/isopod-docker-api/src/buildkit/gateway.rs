@@ -81,7 +81,10 @@ impl LlbBridge for Server {
     ) -> Result<Response<SolveResponse>, Status> {
         let build = self.build(&request).await?;
         let name = build_of(&request)?.to_owned();
-        let SolveRequest { frontend, attributes, inputs, .. } = request.into_inner();
+        let SolveRequest { frontend, attributes, inputs, source_policies } = request.into_inner();
+        if !source_policies.is_empty() {
+            return Err(Status::unimplemented("source policies are not supported"));
+        }
         if frontend.is_empty() {
             // buildx looks for a source policy in a remote context this way, and takes "not found"
             // for its absence. The build then fails if the context does have one.

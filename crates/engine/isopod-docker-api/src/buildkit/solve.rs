@@ -48,14 +48,14 @@ impl Solve<'_> {
             "" => None,
             id => Some(self.session(id).await?),
         };
-        // For a remote context or an archive, buildx offers to check sources even without a policy.
-        let is_directory = options.request.remote.is_empty();
-        let checks_sources = session.as_ref().is_some_and(Session::has_source_policy);
-        options.extra.refuses_policy_file = checks_sources && !is_directory;
-        if is_directory && checks_sources {
-            return Err(Status::unimplemented(
-                "source policies are not supported: build with --policy disabled=true to go without",
-            ));
+        if let Some(session) = session.as_ref().filter(|it| it.checks_sources()) {
+            if options.request.remote.is_empty() || session.has_source_policy().await {
+                return Err(Status::unimplemented(
+                    "source policies are not supported: build with --policy disabled=true to go without",
+                ));
+            }
+            // buildx cannot read a policy that lies in such a context.
+            options.extra.refuses_policy_file = true;
         }
 
         let mut temporaries = Temporaries::new(&self.api.engine);

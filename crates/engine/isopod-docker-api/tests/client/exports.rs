@@ -378,7 +378,22 @@ mod peers {
         assert!(warned.contains("a of an inline") && warned.contains("b of a cache"), "{warned}");
 
         fixture.write("Dockerfile.rego", "package docker\ndecision := {\"allow\": false}\n");
-        let refused = fixture.run(&format!("{BUILD} ."));
-        assert!(refused.stderr.contains("policies are not supported"), "{}", refused.stderr);
+        fixture.write(
+            "rules.json",
+            r#"{"rules": [{"action": "DENY", "selector": {"identifier": "*"}}]}"#,
+        );
+        let archive = "tar -c Dockerfile";
+        for command in [
+            format!("{BUILD} ."),
+            format!("{archive} Dockerfile.rego | {BUILD} -"),
+            format!("{archive} | {BUILD} --policy filename=cwd://Dockerfile.rego -"),
+            format!(
+                "{archive} | EXPERIMENTAL_BUILDKIT_SOURCE_POLICY=rules.json {BUILD} --policy disabled=true -"
+            ),
+        ] {
+            let refused = fixture.run(&command).stderr;
+            assert!(refused.contains("policies are not supported"), "{command}: {refused}");
+        }
+        fixture.ok(&format!("rm Dockerfile.rego; {archive} | {BUILD} -"));
     }
 }
