@@ -64,8 +64,13 @@ impl User {
         self.numbers(UID_PREFIX).next()
     }
 
+    /// Returns whether this is a caller without credentials that is neither root nor trusted.
+    pub fn is_unprivileged(&self) -> bool {
+        matches!(self.rights(), Rights::Account(_))
+    }
+
     /// Returns whether this is a caller without credentials that runs, or is taken to run, as `nobody`.
-    pub fn is_anonymous(&self) -> bool {
+    fn is_anonymous(&self) -> bool {
         self.uid() == Some(NOBODY) && self.rights() != Rights::Full
     }
 

@@ -178,7 +178,7 @@ impl Authenticator {
         }
 
         let user = self.authenticate(caller, None).await?;
-        self.authorize(&user, read_permission()).await?;
+        self.check_rbac(&user, read_permission()).await?;
         let sees_all = has_token || matches!(caller.origin, Origin::Local(0));
         Ok(if sees_all { Viewer::Operator } else { Viewer::Owner(user) })
     }
@@ -199,12 +199,19 @@ impl Authenticator {
         user: &User,
         permissions: BTreeSet<Permission>,
     ) -> Result<(), Failure> {
-        // RBAC cannot tell an anonymous caller from the local ones, which may operate the master.
-        let changes = permissions.iter().any(|it| !matches!(it.verb, "get" | "use"));
-        if changes && user.is_anonymous() {
-            return Err(Failure::new(StatusCode::FORBIDDEN, "this call needs credentials"));
+        // RBAC cannot tell root from the other local users. The state has everybody's environments.
+        if user.is_unprivileged() && permissions.iter().any(|it| it.verb != "use") {
+            let text = "this call needs credentials, root, or a user in --offers-trust-user";
+            return Err(Failure::new(StatusCode::FORBIDDEN, text));
         }
+        self.check_rbac(user, permissions).await
+    }
 
+    async fn check_rbac(
+        &self,
+        user: &User,
+        permissions: BTreeSet<Permission>,
+    ) -> Result<(), Failure> {
         for Permission { verb, resource, name } in permissions {
             let spec = ReviewSpec::Access {
                 user: &user.name,

@@ -294,6 +294,9 @@ def case_a_local_user_gets_only_its_own_rights():
             subscribe = {"type": "SUBSCRIBE", "subscribe": {"framework_info": framework.info}}
             assert post("/api/v1/scheduler", subscribe)[1].status == 403
             framework.call("SUPPRESS", expect=403)
+            teardown = {"type": "TEARDOWN", "teardown": {"framework_id": framework.info["id"]}}
+            for call in (teardown, {"type": "GET_STATE"}):
+                assert post("/api/v1", call)[1].status == 403
         finally:
             os.seteuid(0)
     os.seteuid(1234)

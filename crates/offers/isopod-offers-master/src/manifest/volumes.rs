@@ -280,8 +280,8 @@ impl<'a> Translation<'a> {
 
     /// Returns the volume for a persistent volume, whose claim is created at its first use.
     fn persistent_claim(&mut self, pool: &Pool, size: Quantities) -> Checked<VolumeKind> {
-        let is_anonymous = self.site.framework.user.is_anonymous();
-        require(!is_anonymous, "resources", "a persistent volume needs credentials")?;
+        let is_unprivileged = self.site.framework.user.is_unprivileged();
+        require(!is_unprivileged, "resources", "a persistent volume needs credentials")?;
         let record = self.site.record;
         let exists = record.reserved.pools().any(|(own, _)| own == pool);
         require(exists, "resources", "the persistent volume does not exist on this agent")?;

@@ -96,7 +96,7 @@ impl<'a> Reservations<'a> {
 
         let framework = &self.frameworks[&offer.framework];
         let problem = "changing reservations and volumes needs credentials";
-        require(!framework.user.is_anonymous(), "", problem)?;
+        require(!framework.user.is_unprivileged(), "", problem)?;
         if let Some(role) = conversion.roles().find(|role| *role != offer.role) {
             let own = &offer.role;
             let problem =

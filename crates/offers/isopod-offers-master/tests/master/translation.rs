@@ -317,7 +317,9 @@ fn an_anonymous_framework_cannot_change_reservations() {
     let operation =
         json!({"type": "RESERVE", "id": {"value": "o"}, "reserve": {"resources": [reserved]}});
     for (user, expected) in [
-        (local(1000, false), "OPERATION_FINISHED"),
+        (local(0, false), "OPERATION_FINISHED"),
+        (local(1000, true), "OPERATION_FINISHED"),
+        (local(1000, false), "OPERATION_ERROR"),
         (Account::nobody().user(false), "OPERATION_ERROR"),
     ] {
         let mut fixture = Fixture::of_user(user, &json!({"role": "db"}));
