@@ -45,8 +45,8 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     pub(crate) query: Query,
     pub(crate) body: Incoming,
-    /// Whether the client is on this machine.
-    pub(crate) local: bool,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
 }
 
 impl Call {
@@ -113,13 +113,7 @@ impl Api {
         let (head, body) = request.into_parts();
         let resource = Resource::parse(head.uri.path())?;
         let query = Query::parse(head.uri.query().unwrap_or_default())?;
-        let call = Call {
-            method: head.method,
-            headers: head.headers,
-            query,
-            body,
-            local: peer.ip().to_canonical().is_loopback(),
-        };
+        let call = Call { method: head.method, headers: head.headers, query, body, peer };
         let base = base(&call.headers, tls);
         if resource == Resource::Token {
             return self.token(call).await;

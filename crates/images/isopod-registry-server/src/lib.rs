@@ -24,6 +24,7 @@ mod embedded;
 mod error;
 mod lists;
 mod manifests;
+mod owner;
 mod path;
 mod query;
 mod scope;

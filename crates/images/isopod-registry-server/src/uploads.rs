@@ -41,8 +41,8 @@ impl Api {
             let from = repository(from)?;
             return Ok(self.repositories.mount_blob(name, &from, wanted)?);
         }
-        // What is in no repository is the engine's own, which is nobody's business elsewhere.
-        if !call.local && !self.repositories.anywhere(wanted) {
+        // What is in no repository is the engine's own, which is no other account's business.
+        if !self.repositories.anywhere(wanted) && !crate::owner::is_owner(call.peer) {
             return Ok(false);
         }
         Ok(self.repositories.adopt_blob(name, wanted)?)
