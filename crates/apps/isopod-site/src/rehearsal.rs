@@ -1,22 +1,18 @@
 //! A recovered server that has not taken over yet. It is a copy of production with all its credentials,
 //! so its containers have no route out, and its agent makes no backups and sends nothing.
 //!
-//! While the table exists, the engine also keeps containers off the host's network and off macvlans.
+//! Meanwhile the engine also keeps containers off the host's network and off macvlans.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use isopod_netfilter::{Batch, Direction, Hook, INET, Rule};
-use isopod_network::BRIDGE_GROUP;
-use isopod_network::teardown::REHEARSAL_TABLE;
+use isopod_network::{cut_off, reopen};
 
 use crate::{STATE_DIRECTORY, block_on, document, engine, store};
 
 pub(crate) const PROBLEM: &str = "this server is a rehearsal: its containers have no route out, and it \
     makes no backups and sends no alerts. Once the old server is off, run `isopod site take-over`";
-const CHAIN: &str = "forward";
-const POD_BRIDGE: &str = "cni0";
 
 fn mark() -> PathBuf {
     Path::new(STATE_DIRECTORY).join("rehearsal.json")
@@ -37,21 +33,22 @@ pub(crate) fn begin() -> Result<()> {
         );
         document::write(&mark(), &serde_json::Map::new())?;
     }
-    cut_off()
+    Ok(cut_off()?)
 }
 
 /// Cuts a rehearsal off again after a reboot. Call it before the engine starts any container.
 pub fn resume_rehearsal() -> Result<()> {
     // A rootless engine may be root in its own namespace, but cannot write to the site's directory.
     let is_system = rustix::fs::access(STATE_DIRECTORY, rustix::fs::Access::WRITE_OK).is_ok();
-    if is_system && is_on()? { cut_off() } else { Ok(()) }
+    if is_system && is_on()? { Ok(cut_off()?) } else { Ok(()) }
 }
 
 /// Restores the table, which a reload of the host's firewall deletes. Returns whether this server is
 /// a rehearsal.
 pub(crate) fn maintain() -> Result<bool> {
     let Some(_lock) = lock_mark()? else { return Ok(false) };
-    cut_off().map(|()| true)
+    cut_off()?;
+    Ok(true)
 }
 
 /// Locks the mark, so that a server which is taking over is not cut off again. Returns `None` if this
@@ -72,7 +69,7 @@ pub(crate) fn end() -> Result<bool> {
     // The mark goes last. While it exists, `status` fails and the command can be repeated.
     // An engine writes the table when it starts, so that comes first.
     block_on(engine(true).version())?;
-    without_table().commit("open the containers' route out")?;
+    reopen()?;
     block_on(reconnect())?;
     std::fs::remove_file(mark()).with_context(|| format!("cannot delete {}", mark().display()))?;
     isopod_base::files::sync_directory(STATE_DIRECTORY.as_ref())?;
@@ -105,28 +102,4 @@ async fn reconnect() -> Result<()> {
         restarted.with_context(|| format!("cannot restart the container {:.12}", container.id))?;
     }
     Ok(())
-}
-
-/// Lets connections be forwarded only to this machine's own containers and pods.
-fn cut_off() -> Result<()> {
-    let mut batch = without_table();
-    batch.add_table();
-    batch.add_chain(CHAIN, "filter", Hook::Forward, 0);
-    for rule in [
-        Rule::new().known_connection().accept(),
-        Rule::new().in_group(Direction::Destination, BRIDGE_GROUP).accept(),
-        Rule::new().interface(Direction::Destination, POD_BRIDGE).accept(),
-        Rule::new().reject(),
-    ] {
-        batch.add_rule(CHAIN, &rule);
-    }
-    Ok(batch.commit("cut the containers off for a rehearsal")?)
-}
-
-/// Returns a batch that deletes the table. It adds it first, so that a missing one is no error.
-fn without_table() -> Batch {
-    let mut batch = Batch::new(INET, REHEARSAL_TABLE);
-    batch.add_table();
-    batch.delete_table();
-    batch
 }

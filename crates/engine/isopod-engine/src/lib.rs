@@ -22,6 +22,7 @@
 //! ```
 
 mod access;
+mod app_defaults;
 mod app_holds;
 mod background;
 mod budgets;

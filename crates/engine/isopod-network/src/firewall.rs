@@ -12,6 +12,7 @@ use crate::links::{BRIDGE_GROUP, octets};
 use crate::nft::Subnet;
 use crate::nft::{self, Batch, DataType, Direction, Hook, INET, Register, Rule};
 use crate::ports::{Protocol, Publication};
+use crate::teardown::NODE_TUNNELS;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
@@ -79,6 +80,8 @@ const OPEN: [(bool, &str); 2] = [(false, "open4"), (true, "open6")];
 pub(crate) struct Firewall {
     table: String,
     pub(crate) guard: Guard,
+    /// Whether the host forwards IPv6 only for us, so that other forwarded packets are dropped.
+    pub(crate) guards_ipv6: bool,
     /// The pod CIDRs of the whole cluster, if the zones hold pods.
     pub(crate) cluster: Option<Vec<Subnet>>,
     /// Whether the administrator writes all rules. Then there is no table.
@@ -87,11 +90,12 @@ pub(crate) struct Firewall {
 
 impl Firewall {
     pub(crate) fn new(table: String) -> Self {
-        Self { table, guard: Guard::Off, cluster: None, is_off: false }
+        Self { table, guard: Guard::Off, guards_ipv6: false, cluster: None, is_off: false }
     }
 
     /// Puts everything in the place of whatever is there.
     pub(crate) fn rebuild(&self, zones: &[Zone], published: &[Publication]) -> Result<()> {
+        crate::rehearsal::maintain()?;
         if self.is_off {
             return self.remove();
         }
@@ -246,6 +250,9 @@ impl Firewall {
             }
             add_source_changes(batch, zone);
         }
+        if self.guards_ipv6 && self.guard != Guard::All {
+            guard_ipv6(batch, zones);
+        }
         self.add_guard(batch, zones);
     }
 
@@ -295,6 +302,28 @@ impl Firewall {
         }
         batch.add_rule(FORWARD, &Rule::new().interface(Destination, &zone.bridge).drop());
     }
+}
+
+/// Drops the forwarded IPv6 packets that involve neither our bridges nor a cluster's tunnels.
+fn guard_ipv6(batch: &mut Batch, zones: &[Zone]) {
+    use Direction::{Destination, Source};
+    let ipv6 = || Rule::new().family(true);
+
+    // With br_netfilter, frames that other software bridges pass the forward hook too.
+    batch.add_rule(FORWARD, &ipv6().between_bridges().accept());
+    for zone in zones.iter().filter(|zone| zone.subnets.iter().any(Subnet::is_v6)) {
+        batch.add_rule(FORWARD, &ipv6().interface(Source, &zone.bridge).accept());
+    }
+    for (_, tunnel) in NODE_TUNNELS {
+        batch.add_rule(FORWARD, &ipv6().interface(Source, tunnel).accept());
+        batch.add_rule(
+            FORWARD,
+            &ipv6().interface(Destination, tunnel).destination_changed().accept(),
+        );
+    }
+    let foreign =
+        ipv6().outside_group(Source, BRIDGE_GROUP).outside_group(Destination, BRIDGE_GROUP);
+    batch.add_rule(FORWARD, &foreign.drop());
 }
 
 /// Lets a bridge connect only to some TCP addresses, also on the host. Another network's container is none.

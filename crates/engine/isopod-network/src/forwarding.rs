@@ -1,8 +1,10 @@
-//! Enables forwarding, and for IPv4 does so without turning the host into a router.
+//! Enables forwarding without turning the host into a router.
 //!
 //! If `net.ipv4.ip_forward` is 0, we leave it at 0, enable forwarding on each interface, and drop
 //! forwarded packets that do not involve our bridges: the guard. Other software that needs
 //! forwarding sets `ip_forward` to 1, which we can observe, and that lifts the guard.
+//!
+//! IPv6 has only one switch. If we have turned that on, its guard stays until the next boot.
 
 use crate::error::{Error, Result};
 use crate::host_firewall::FirewallMode;
@@ -46,12 +48,20 @@ pub(crate) struct Forwarding {
     state_directory: PathBuf,
     /// Whether the host forwards between all its interfaces: for a cluster, or by its own rules.
     pub(crate) is_router: bool,
+    /// Whether IPv6 goes without a guard.
+    pub(crate) is_ipv6_open: bool,
 }
 
 impl Forwarding {
     pub(crate) fn new(state_directory: PathBuf) -> Self {
         let marker = state_directory.join(MARKER);
-        Self { mode: FirewallMode::default(), marker, state_directory, is_router: false }
+        Self {
+            mode: FirewallMode::default(),
+            marker,
+            state_directory,
+            is_router: false,
+            is_ipv6_open: false,
+        }
     }
 
     /// Returns the guard that must be in place before [`Self::enable`] is called.
@@ -93,6 +103,14 @@ impl Forwarding {
             Guard::All => sysctl::set(&GLOBAL, "1"),
             Guard::Ipv4 { .. } => set_interfaces("1", &[]),
         }
+    }
+
+    /// Reports whether IPv6 forwarding is on only for us, or will be if it `is_needed`.
+    pub(crate) fn guards_ipv6(&self, is_needed: bool) -> bool {
+        let is_ours = || sysctl::turned_on(&self.state_directory).iter().any(|it| *it == GLOBAL_V6);
+        !self.is_router
+            && !self.is_ipv6_open
+            && if is_on(&GLOBAL_V6) { is_ours() } else { is_needed }
     }
 
     /// Enables IPv6 forwarding, which has one switch for all interfaces.

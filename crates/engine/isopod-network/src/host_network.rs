@@ -175,6 +175,13 @@ impl HostNetwork {
         self
     }
 
+    /// Lets the host forward IPv6 between all its interfaces once a network needs forwarding.
+    #[must_use]
+    pub fn with_open_ipv6_forwarding(mut self, is_open: bool) -> Self {
+        self.forwarding.is_ipv6_open = is_open;
+        self
+    }
+
     /// Leaves all firewall rules to the administrator, as dockerd's `--iptables=false` does. Nothing
     /// is masqueraded or isolated, and published ports are proxied, so that the host's input rules
     /// apply to them. It has no effect in rootless mode.
@@ -319,9 +326,26 @@ impl HostNetwork {
             }
         }
         state.enable_forwarding()?;
+        self.enable_ipv6(&mut state, links, bridge)?;
         drop(state);
         self.update_host_firewall();
         Ok(link)
+    }
+
+    /// Enables IPv6 forwarding if a bridge needs it, once the guard is in place.
+    fn enable_ipv6(&self, state: &mut State, links: &Links, bridge: &Bridge) -> Result<()> {
+        if !bridge.addresses.iter().any(Subnet::is_v6) {
+            return Ok(());
+        }
+        let mut enable = || {
+            if !state.firewall.guards_ipv6 && self.forwarding.guards_ipv6(true) {
+                state.firewall.guards_ipv6 = true;
+                state.update_rules()?;
+            }
+            self.forwarding.enable_ipv6(links)
+        };
+        // The next container then starts over, with the rules.
+        enable().inspect_err(|_| state.built = false)
     }
 
     /// Exempts our bridges from the default policy of the host's firewall.
@@ -389,7 +413,6 @@ impl HostNetwork {
         }
         if bridge.addresses.iter().any(Subnet::is_v6) {
             sysctl::set(&["ipv6", "conf", name, "disable_ipv6"], "0")?;
-            self.forwarding.enable_ipv6(links)?;
         }
         for address in &bridge.addresses {
             links.add_address(link.index, *address)?;
@@ -545,6 +568,7 @@ impl HostNetwork {
     /// Follows a change of the host's firewall or forwarding switch. Returns whether our own table
     /// had been removed and was created again.
     pub fn repair(&self) -> Result<bool> {
+        crate::rehearsal::maintain()?;
         let mut state = self.lock();
         if !state.built {
             return Ok(false);
@@ -669,7 +693,8 @@ impl HostNetwork {
             let mut state = self.lock();
             state.zones = bridges.iter().map(|b| (b.zone.bridge.clone(), b.zone.clone())).collect();
             state.published = published.iter().copied().collect();
-            if bridges.is_empty() {
+            state.firewall.guards_ipv6 = self.forwarding.guards_ipv6(false);
+            if bridges.is_empty() && !state.firewall.guards_ipv6 {
                 state.built = false;
                 return state.firewall.remove();
             }
@@ -680,6 +705,7 @@ impl HostNetwork {
         }
         for bridge in bridges {
             let index = self.make_bridge(&links, bridge)?.index;
+            self.enable_ipv6(&mut self.lock(), &links, bridge)?;
             let own = |link: &&Link| ports.get(&link.name) == Some(&bridge.zone.bridge);
             for link in present.iter().filter(own).filter(|link| link.master != index) {
                 links.set_master(link.index, index, !bridge.icc)?;

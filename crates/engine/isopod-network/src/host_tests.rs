@@ -1,5 +1,6 @@
 //! Tests against hosts with particular firewalls and routes, each in a namespace of its own.
 
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use crate::teardown::Owner;
@@ -84,6 +85,45 @@ fn an_uplink_keeps_accepting_router_advertisements() {
         fixture.uninstall();
         assert_eq!(shell(switches), "0 1 0");
         assert_eq!(shell("nft list ruleset"), "");
+    });
+}
+
+#[test]
+fn ipv6_forwarding_makes_the_host_no_router() {
+    let is_guarded = || shell("nft list ruleset").contains("meta nfproto ipv6 iifgroup != ");
+    on_host(|| {
+        let fixture = Fixture::start();
+        assert!(is_guarded());
+
+        // The switch outlasts the engine and its last network.
+        let next = HostNetwork::new("test", "test", fixture.state.path().to_owned());
+        next.reconcile(&[], &[], &Default::default(), &[]).expect("a start");
+        assert!(is_guarded());
+    });
+    on_host(|| {
+        shell("echo 1 >/proc/sys/net/ipv6/conf/all/forwarding");
+        let _fixture = Fixture::start();
+        assert!(!is_guarded(), "the administrator has made it one");
+    });
+}
+
+#[test]
+fn a_closed_namespace_reaches_only_the_dns_of_the_metadata_address() {
+    on_host(|| {
+        // This namespace has only its loopback interface, on which the mocks listen.
+        let container = Namespace::new().expect("a namespace");
+        let outcome = container.run(|| {
+            shell("ip address add 169.254.169.254/32 dev lo; ip address add fd00:ec2::254/128 dev lo nodad");
+            let addresses = ["169.254.169.254:80", "[fd00:ec2::254]:80", "169.254.169.254:53", "127.0.0.1:80"];
+            let _mocks = addresses.map(|it| TcpListener::bind(it).expect("a mock"));
+            let reached = || addresses.map(|it| TcpStream::connect(it).is_ok());
+
+            assert_eq!(reached(), [true; 4]);
+            container.close_metadata()?;
+            assert_eq!(reached(), [false, false, true, true]);
+            Ok(())
+        });
+        outcome.expect("the rules");
     });
 }
 

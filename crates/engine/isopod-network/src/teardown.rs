@@ -19,9 +19,10 @@ const POD_TABLE: &str = "isopod-pods";
 /// The start of the names of a node's other tables: Services, policies and the overlay.
 const NODE_TABLES: &str = "isopod-kube";
 /// The table that cuts a recovered server's containers off.
-pub const REHEARSAL_TABLE: &str = "isopod-rehearsal";
+pub(crate) const REHEARSAL_TABLE: &str = "isopod-rehearsal";
 /// The kinds and names of a node's tunnels.
-const NODE_TUNNELS: [(&str, &str); 2] = [("vxlan", "isopod-vxlan"), ("wireguard", "isopod-wg")];
+pub(crate) const NODE_TUNNELS: [(&str, &str); 2] =
+    [("vxlan", "isopod-vxlan"), ("wireguard", "isopod-wg")];
 /// The protocol of a node's routes.
 const RTPROT_ISOPOD: u8 = 105;
 /// The kinds of interface that show other software which may rely on forwarding.

@@ -307,7 +307,12 @@ pub(crate) const DIRECTIVES: &[Directive] = &[
         "cooperative (default) exempts containers from the host's FORWARD policy; strict does not",
     ),
     D::idle("userland-proxy-path", Text, "the proxy is built in"),
-    D::idle("ip-forward-no-drop", Switch, "isopod never changes the FORWARD policy"),
+    D::new(
+        "ip-forward-no-drop",
+        "ip-forward-no-drop",
+        Switch,
+        "Forward IPv6 between all interfaces once a network has IPv6",
+    ),
     D::new(
         "experimental",
         "experimental",

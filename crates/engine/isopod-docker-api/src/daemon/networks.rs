@@ -36,6 +36,7 @@ pub(crate) fn configure(
                 _ => return Err(invalid(flag, last, "expected cooperative or strict")),
             };
         }
+        "ip-forward-no-drop" => options.forwards_all_ipv6 = switch(flag, last)?,
         "ip-masq" => options.masquerade = switch(flag, last)?,
         "default-address-pool" => {
             options.pools = texts.iter().map(|text| pool(flag, text)).collect::<Result<_, _>>()?;

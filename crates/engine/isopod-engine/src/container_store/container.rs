@@ -81,6 +81,8 @@ impl Drop for HealthMonitor {
 pub(crate) struct Restarts {
     /// The number of short runs in a row.
     pub(crate) failures: u32,
+    /// The restarts that are left to a container which has returned at boot without a policy.
+    pub(crate) boot_retries: u32,
     pub(crate) timer: Option<AbortHandle>,
 }
 

@@ -67,8 +67,8 @@ fn without(
     kept.sort_by(|a, b| b.path.cmp(&a.path));
     let mut result: Vec<isopod_images::Change> = Vec::with_capacity(kept.len());
     for change in kept {
-        let has_more = result.iter().any(|other| other.path.starts_with(&change.path));
-        if has_more || !above.contains(&change.path) {
+        let has_more = || result.iter().any(|other| other.path.starts_with(&change.path));
+        if !above.contains(&change.path) || has_more() {
             result.push(change);
         }
     }

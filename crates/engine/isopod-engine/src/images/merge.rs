@@ -1,6 +1,7 @@
 //! Merges an image's configuration into a container's.
 
 use crate::{ContainerConfig, Healthcheck};
+use isopod_network::METADATA_LABEL;
 use isopod_oci::image::ExecutionConfig;
 
 /// Completes a configuration by its image's, as Docker does.
@@ -10,7 +11,8 @@ pub(crate) fn merge(config: &mut ContainerConfig, image: &ExecutionConfig) {
     }
     config.exposed_ports.extend(image.exposed_ports.keys().cloned());
     merge_env(&mut config.env, &image.env);
-    for (key, value) in &image.labels {
+    // Only the container's creator can grant that right.
+    for (key, value) in image.labels.iter().filter(|(key, _)| *key != METADATA_LABEL) {
         config.labels.entry(key.clone()).or_insert_with(|| value.clone());
     }
     merge_command(config, image);

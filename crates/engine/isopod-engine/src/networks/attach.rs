@@ -5,6 +5,7 @@
 //! of a stopped container still lists addresses and ports. The next engine clears them.
 
 use super::{Entry, NetworkService, bridge_of};
+use crate::app_defaults::is_kept_from_metadata;
 use crate::background::blocking;
 use crate::container_store::{Container, Record};
 use crate::error::{Error, Result};
@@ -99,6 +100,9 @@ impl NetworkService {
         let service = Arc::clone(self);
         let record = container.record();
         let sockets = blocking(move || {
+            if is_kept_from_metadata(&service.config.data_root, &record) {
+                namespace.close_metadata()?;
+            }
             for joined in service.joined(&record.networks)? {
                 service.make_interface(&namespace, &joined)?;
             }

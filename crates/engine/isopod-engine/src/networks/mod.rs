@@ -156,7 +156,8 @@ impl NetworkService {
         let index = Index::load(journal)?;
 
         let mut host_network = HostNetwork::new(&owner, &table, config.exec_root.join("network"))
-            .with_firewall_mode(config.network.firewall_mode);
+            .with_firewall_mode(config.network.firewall_mode)
+            .with_open_ipv6_forwarding(config.network.forwards_all_ipv6);
         if config.rootless {
             let program = config.program.clone();
             host_network =

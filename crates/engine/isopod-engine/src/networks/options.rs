@@ -48,6 +48,8 @@ pub struct NetworkOptions {
     pub driver_options: BTreeMap<String, BTreeMap<String, String>>,
     /// The treatment of the host's firewall.
     pub firewall_mode: FirewallMode,
+    /// Whether the host forwards others' IPv6 packets too, once a network has turned forwarding on.
+    pub forwards_all_ipv6: bool,
     /// Whether a port published on all addresses is proxied from IPv6 to an IPv4-only container.
     pub userland_proxy: bool,
 }
@@ -85,6 +87,7 @@ impl Default for NetworkOptions {
             host_gateways: Vec::new(),
             driver_options: BTreeMap::new(),
             firewall_mode: FirewallMode::default(),
+            forwards_all_ipv6: false,
             userland_proxy: true,
         }
     }

@@ -1,8 +1,10 @@
 //! Watches a running container's supervisor, and handles the container's exit.
 
 use super::TaskService;
+use super::recovery::HOST_SHUT_DOWN;
 use super::supervisors::{Replaced, reap};
 use crate::Status;
+use crate::app_defaults::returns_at_boot;
 use crate::background::cleanup;
 use crate::container_store::Container;
 use crate::directory::remove_tree;
@@ -113,6 +115,8 @@ impl TaskService {
         let restart = self.plan_restart(container, exited.exit_code, lived);
         // A hold may end as soon as the new status is visible.
         let is_held = container.is_auto_remove_held();
+        let returns =
+            self.is_host_stopping() && returns_at_boot(&self.config.data_root, &container.record());
         let record = container.change(|record| {
             let state = &mut record.state;
             state.status = if restart.is_some() { Status::Restarting } else { Status::Exited };
@@ -124,6 +128,9 @@ impl TaskService {
                 state.error =
                     "exit code unknown: the container exited while no supervisor was running"
                         .into();
+            }
+            if returns {
+                state.error = HOST_SHUT_DOWN.into();
             }
             if restart.is_some() {
                 state.restart_count += 1;

@@ -2,8 +2,9 @@
 //! or undoes interrupted operations. See `DESIGN.md`.
 
 use super::TaskService;
-use super::restart::wants_restart;
+use super::restart::{BOOT_RETRIES, wants_restart};
 use super::supervisors::{Replaced, recorded_exit, subscribe};
+use crate::app_defaults::returns_at_boot;
 use crate::app_holds::is_halted;
 use crate::background::blocking;
 use crate::container_store::{Container, Record};
@@ -11,14 +12,15 @@ use crate::directory::names_in;
 use crate::error::Result;
 use crate::supervision::{Control, Link};
 use crate::{RestartPolicy, Status, failpoint};
+use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_supervisor::file;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
 
-/// The reason for an exit that nobody saw.
-const HOST_SHUT_DOWN: &str = "the host shut down while the container was running";
+/// The reason for an exit that nobody saw, and for that of a service which returns at boot.
+pub(super) const HOST_SHUT_DOWN: &str = "the host shut down while the container was running";
 
 impl TaskService {
     /// Reconciles the records with the host, then starts the containers whose policy wants that.
@@ -226,7 +228,7 @@ impl TaskService {
         }
     }
 
-    /// Starts containers whose policy wants them to run.
+    /// Starts containers whose policy wants them to run, and the services of servers' applications.
     fn start_by_policy(self: &Arc<Self>) {
         // All are marked before any starts, so that each can tell which of its dependencies will.
         let mut restarting = Vec::new();
@@ -246,7 +248,14 @@ impl TaskService {
                         state.restart_count,
                     ),
                 };
-            if wanted {
+            let returns = !wanted
+                && state.status == Status::Exited
+                && state.error == HOST_SHUT_DOWN
+                && returns_at_boot(&self.config.data_root, &record);
+            if returns {
+                lock(&container.restart).boot_retries = BOOT_RETRIES;
+            }
+            if wanted || returns {
                 tracing::debug!(container = %container.id, policy = ?record.host.restart_policy, "the restart policy starts the container");
                 container.change(|record| record.state.status = Status::Restarting);
                 restarting.push(container);

@@ -16,6 +16,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 const GOOD_RUN: Duration = Duration::from_secs(10);
 /// Longest wait for dependencies: more than their own longest back-off.
 const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
+/// All containers start together at boot, so one may fail until its database is up. With the back-off,
+/// this many restarts last nearly three minutes.
+pub(super) const BOOT_RETRIES: u32 = 11;
 const DEPENDENCY_POLL: Duration = Duration::from_millis(20);
 /// The pause between the attempts to restart a container on a full disk, or without its plugin.
 pub(super) const RETRY_WAIT: Duration = Duration::from_secs(5);
@@ -69,7 +72,10 @@ impl TaskService {
         );
 
         let mut restarts = lock(&container.restart);
-        let wait = if policy_restarts && !is_host_stopping {
+        let is_early_failure = exit_code != 0 && lived < DEPENDENCY_WAIT && !state.stopped_by_user;
+        let retries = is_early_failure && restarts.boot_retries > 0;
+        restarts.boot_retries = if retries { restarts.boot_retries - 1 } else { 0 };
+        let wait = if (policy_restarts || retries) && !is_host_stopping {
             Some(restarts.next_wait(lived))
         } else {
             restarts.failures = 0;
@@ -126,6 +132,7 @@ impl TaskService {
             timer.abort();
         }
         restarts.failures = 0;
+        restarts.boot_retries = 0;
     }
 
     /// Cancels a pending restart and records the container as stopped by the user. Returns `false`

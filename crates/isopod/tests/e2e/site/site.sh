@@ -135,8 +135,13 @@ server() {
     fails 'site take-over' at new status --check
     says 'site take-over' at new explain
     # A reload of the firewall deletes every table.
-    on new nft delete table inet isopod-rehearsal
-    await on new nft list table inet isopod-rehearsal
+    agent=$(on new pgrep -f 'site-[a]gent')
+    on new kill -STOP "$agent"
+    on new nft flush ruleset
+    fails 'unreachable' on new isopod run --rm --network host demo wget -qO- "http://$laptop:8000/charge"
+    await on new nft list table inet isopod
+    fails 'refused' on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
+    on new kill -CONT "$agent"
     at new site take-over
     on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
     for name in on-host on-lan on-container; do on new isopod exec $name wget -qO- "http://$laptop:8000/charge"; done
