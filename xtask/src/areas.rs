@@ -109,6 +109,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-store",
             "isopod-store-peers",
             "isopod-timeline",
+            "isopod-trash",
         ],
     ),
     (

@@ -1,7 +1,7 @@
 //! Keeps stored variables out of reports on pods, which people paste into tickets, and out of what nodes
 //! have stored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use isopod_app::{Source, StoredVariables};
@@ -67,6 +67,25 @@ impl PastValues {
 
     pub(crate) fn path_mask(&self) -> Mask {
         Mask::for_paths(self.all.iter().flatten())
+    }
+}
+
+/// The masks for the Ingress proxy's texts about requests, by namespace. One that cannot be read is `None`.
+#[derive(Default)]
+pub struct PathMasks(BTreeMap<String, Option<Mask>>);
+
+impl PathMasks {
+    /// Conceals the values of a route's namespace in a text, or else withholds it. A route's name ends with
+    /// `NAMESPACE/NAME`.
+    pub async fn conceal(&mut self, client: &Client, route: &str, text: &mut String) {
+        let Some(namespace) = route.rsplit('/').nth(1) else { return };
+        if !self.0.contains_key(namespace) {
+            let mask =
+                read(client, namespace).await.map(|all| Mask::for_paths(all.iter().flatten()));
+            self.0.insert(namespace.to_owned(), mask.ok());
+        }
+        *text =
+            self.0[namespace].as_ref().map_or_else(|| WITHHELD.to_owned(), |it| it.conceal(text));
     }
 }
 

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use super::causes::Kubectl;
 use super::compose::rollout::Options;
-use super::compose::{self, History, lock, removal, volumes};
+use super::compose::{self, History, lock, removal, unmounted, volumes};
 use super::{DEFAULT_WAIT_TIMEOUT, Deployed, jobs, readiness};
 use crate::console::stdout;
 
@@ -51,6 +51,7 @@ impl Deployed {
     /// Stops services, dependents first.
     pub async fn stop(&self, selection: &Selection<'_>) -> Result<()> {
         self.act(selection, "stop", async |client, controllers, selected| {
+            self.check_no_discard(&selected, "`down`").await?;
             controllers.stop(client, &selected).await
         })
         .await
@@ -69,6 +70,7 @@ impl Deployed {
     pub async fn restart(&self, selection: &Selection<'_>) -> Result<()> {
         let options = Options::new(&self.address, selection.timeout);
         self.act(selection, "restart", async |client, controllers, selected| {
+            self.check_no_discard(&selected, "`down`").await?;
             controllers.stop(client, &selected).await?;
             controllers.start(client, &selected, &options).await
         })
@@ -142,6 +144,10 @@ impl Deployed {
                 changes.push((controller, count));
             }
 
+            let shrinking = changes.iter().filter(|(it, count)| i64::from(*count) < it.replicas());
+            let shrinking = shrinking.map(|(it, _)| it.workload().to_owned()).collect();
+            self.check_no_discard(&shrinking, "`up --scale`").await?;
+
             let mut scaled = Vec::new();
             for (controller, count) in changes {
                 let mut new = controller.clone();
@@ -154,6 +160,13 @@ impl Deployed {
                 .await
         };
         lock::hold(client, name, query, "scale", work).await
+    }
+
+    /// Fails if the pods of some services have data outside any volume. `alternative` takes a consent.
+    async fn check_no_discard(&self, services: &BTreeSet<String>, alternative: &str) -> Result<()> {
+        let losses =
+            unmounted::losses_of(&self.connection.client, &self.name, &self.query, services);
+        unmounted::refuse(&Box::pin(losses).await?, alternative)
     }
 
     /// Runs an action on the selected services, with the project's lock.

@@ -49,6 +49,7 @@ pub(super) enum Policy {
 struct NoStore;
 
 /// A cluster that has answered.
+#[derive(Clone)]
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) config: Config,
@@ -80,21 +81,26 @@ pub(super) async fn find(address: &Address, policy: Policy) -> Result<Option<Con
     match address.ssh_host()? {
         Some(host) => tunnel::open(host, address, policy).await,
         None => {
-            warn_about_unused_host(address);
+            if policy != Policy::OwnOnly {
+                refuse_unused_host(address)?;
+            }
             connect_here(address, policy).await
         }
     }
 }
 
-/// Warns if the default engine is behind SSH, while the command uses this machine's cluster.
-fn warn_about_unused_host(address: &Address) {
-    // This is only a hint, so a faulty engine setting must not fail a command for the cluster.
-    let Ok(engine) = engine::client("isopod", &Parsed::default()) else { return };
-    if engine.endpoint.is_ssh() && address.host.is_none() && address.is_local() {
-        super::compose::warn(format!(
-            "using this machine's cluster; for the server's, add --host {}",
-            engine.endpoint
-        ));
+/// Fails if the default engine is another machine's, while the command would use this machine's cluster.
+fn refuse_unused_host(address: &Address) -> Result<()> {
+    if address.host.is_some() || address.kubeconfig.is_some() || !address.is_local() {
+        return Ok(());
+    }
+    // A faulty engine setting names no machine, and must not fail a command for the cluster.
+    match engine::client("isopod", &Parsed::default()).map(|engine| engine.endpoint) {
+        Ok(endpoint @ Endpoint::Tcp(_)) => bail!(
+            "your environment names the engine {endpoint}, so it is unclear which cluster is meant: \
+             add --host ssh://USER@HOST for the server's, or unset that for this machine's"
+        ),
+        _ => Ok(()),
     }
 }
 

@@ -110,7 +110,7 @@ pub struct Present {
     pub mounts: Vec<Mount>,
     /// The sources among the proposal's to which another application writes, with that one's record.
     pub foreign: BTreeMap<String, Application>,
-    /// The data outside any volume, by the names of the containers that the release replaces or removes.
+    /// The data outside any volume, by the names of the containers or services that the release ends.
     pub unmounted: BTreeMap<String, BTreeSet<PathBuf>>,
 }
 
@@ -273,9 +273,15 @@ pub fn unmounted_data((container, paths): (&String, &BTreeSet<PathBuf>)) -> Loss
     let paths = Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ");
     let text = format!(
         "{container} has {paths} in no volume, so that goes with the container: save it with \
-         `isopod cp`, and mount a volume there, or a tmpfs if it need not last"
+         `isopod compose cp`, and mount a volume there, or a tmpfs if it need not last"
     );
     Loss::new(LossClass::Abandon, container, text)
+}
+
+/// Returns the refusal of such a loss by a command that takes no consent. `alternative` takes one.
+#[must_use]
+pub fn refusal(Loss { text, id, .. }: &Loss, alternative: &str) -> String {
+    format!("{text}. Or use {alternative} with --accept {id}")
 }
 
 /// Finds the new mounts that would put an empty directory over the project's files, as the

@@ -139,6 +139,16 @@ impl Entry {
         expiry(&self.author)
     }
 
+    /// Returns the items that have yet to return to a path, with that. A directory precedes the paths in it.
+    pub(crate) fn pending_paths(&self) -> impl Iterator<Item = (&Item, &Path)> {
+        self.items.iter().rev().filter(|item| item.is_present()).filter_map(|item| {
+            match &item.origin {
+                Origin::Path(path) => Some((item, path.as_path())),
+                Origin::Volume { .. } => None,
+            }
+        })
+    }
+
     /// Returns the paths that erasing it deletes.
     pub(crate) fn own_locations(&self) -> impl Iterator<Item = &Path> {
         self.items.iter().filter(|item| !item.is_left_in_place).map(|item| item.location.as_path())

@@ -15,6 +15,7 @@ mod entry;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -108,6 +109,35 @@ impl Trash {
         if entry.application == application { Ok(entry) } else { Err(unknown()) }
     }
 
+    /// Returns the places to which this node's part of a cluster's entry has yet to return data, and
+    /// whether each has data now.
+    pub fn targets(&self, application: &str, id: &str) -> Result<BTreeMap<PathBuf, bool>> {
+        let entry = self.open(application, id)?;
+        Ok(entry
+            .pending_paths()
+            .map(|(_, target)| (target.to_owned(), is_occupied(target)))
+            .collect())
+    }
+
+    /// Puts that part back, and gives the data that it replaces to the new entry `successor`.
+    pub fn exchange(
+        &self,
+        application: &str,
+        id: &str,
+        successor: &str,
+        author: &Author,
+    ) -> Result<()> {
+        let entry = self.open(application, id)?;
+        let mut replaced = self.create_for_cluster(successor, application, author)?;
+        for (item, target) in entry.pending_paths() {
+            if is_occupied(target) {
+                replaced.add(item.origin.clone(), target)?;
+            }
+            item.put_back(target)?;
+        }
+        Ok(())
+    }
+
     /// Lists the entries, the oldest first. Those that cannot be read come before them.
     pub fn list(&self) -> Result<Vec<Result<Entry>>> {
         let paths = files::list(&self.directory())?;
@@ -158,6 +188,14 @@ impl Trash {
 fn check_id(id: &str) -> Result<()> {
     let is_valid = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_valid { Ok(()) } else { Err(Error::Unknown(id.to_owned())) }
+}
+
+/// Reports whether anything but an empty directory may be at a path.
+fn is_occupied(path: &Path) -> bool {
+    match path.read_dir() {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(error) => error.kind() != ErrorKind::NotFound,
+    }
 }
 
 /// A path that cannot be examined frees nothing, so it counts as being on an ample disk.

@@ -97,6 +97,23 @@ fn a_push_deploys_production_and_previews_with_their_variables() {
     run("push");
 }
 
+fn count_pulls(runtime: &str) {
+    match peer("docker-registry") {
+        Some(_) => run_with("pull-quota", &[("RUNTIME", runtime)]),
+        None => skip("pull-quota", "needs docker-registry"),
+    }
+}
+
+#[test]
+fn an_engine_repeats_no_pull() {
+    count_pulls("engine");
+}
+
+#[test]
+fn a_cluster_repeats_no_pull() {
+    count_pulls("cluster");
+}
+
 #[test]
 fn a_scheduled_service_runs_without_overlap_and_follows_its_releases() {
     run("jobs");
@@ -160,6 +177,16 @@ fn a_careless_team_harms_no_engine_without_consent() {
 #[test]
 fn an_engine_starts_no_pointer_no_open_installer_and_nothing_that_is_down() {
     run_with("defaults", &[("RUNTIME", "engine")]);
+}
+
+#[test]
+fn an_application_reaches_no_metadata_and_returns_at_boot() {
+    run_with("safeguards", &[("RUNTIME", "engine")]);
+}
+
+#[test]
+fn pods_on_a_node_reach_no_metadata_and_neither_lose_nor_show_data() {
+    run_with("safeguards", &[("RUNTIME", "cluster")]);
 }
 
 #[test]

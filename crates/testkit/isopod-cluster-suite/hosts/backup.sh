@@ -199,6 +199,13 @@ shop_is_in_step() {
     [ "$rows" -gt 3 ] && [ "$files" -ge "$rows" ] && [ "$files" -le $((rows + 1)) ]
 }
 
+# undo_last: brings back the newest entry of the trash, with the consents that it names.
+undo_last() {
+    id=$(on a isopod trash ls -o json | jq -r '.[-1].id')
+    # shellcheck disable=SC2046 # The consents are several words.
+    on a isopod trash restore "$id" $(on a isopod trash restore "$id" 2>&1 </dev/null | sed -n 's/.*add: //p') >&2
+}
+
 # ledger RELEASE: writes a project with each kind of data and of file, whose files name the release.
 # Its job counts its runs, and its database is saved as a dump too.
 ledger() {

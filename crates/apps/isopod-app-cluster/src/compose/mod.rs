@@ -21,6 +21,7 @@ mod review;
 pub(super) mod rollout;
 pub mod timeline;
 pub mod trash;
+pub(super) mod unmounted;
 mod up;
 pub(super) mod upkeep;
 pub(super) mod variables;

@@ -28,13 +28,14 @@ use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 
 use super::history::{History, Services};
-use super::review::Review;
+use super::review::{Review, settle};
 use super::rollout::Options;
-use super::{Interrupted, lock, variables};
+use super::{Interrupted, lock, unmounted, variables};
 use crate::console::{self, stdout};
 use crate::engine::Engine;
 use crate::server::Connection;
 pub(super) use domains::check as check_domains;
+pub(crate) use domains::urls;
 pub use overview::{Overview, WorkloadVerdict};
 use planning::Planner;
 pub(crate) use server::resume;
@@ -76,6 +77,8 @@ pub struct Rollback<'a> {
     pub is_dry_run: bool,
     /// Whether the data of that release has been restored, so that its passwords return too.
     pub has_restored_data: bool,
+    /// The losses to which the user consents.
+    pub accepted: &'a BTreeSet<String>,
 }
 
 /// The request of `env set` or `env unset`.
@@ -246,11 +249,37 @@ async fn begin(
         }
     };
     let Some(proposal) = proposal else { return Ok(None) };
+    Box::pin(review_pods(client, site.history, request, &proposal)).await?;
 
     let id = requester.id.clone();
     service::begin(&mut site, &mut application, &findings, proposal, requester).await?;
     history.application = application;
     Ok(Some((history, id)))
+}
+
+/// Fails unless the user consents to the loss of the data in the pods that a release ends.
+async fn review_pods(
+    client: &Client,
+    history: &History,
+    request: &Request<'_>,
+    proposal: &Proposal<Services, Task>,
+) -> Result<()> {
+    let accepted = match request {
+        Request::Up(Change { review: Some(review), .. }) => Some(review.accepted()),
+        Request::Rollback(rollback) => Some(rollback.accepted),
+        Request::Data(rollback) => Some(rollback.accepted),
+        Request::Variables(_) => None,
+        // These follow a move, a restore or a return from the trash, which has ended the pods.
+        Request::Up(_) | Request::Undelete(..) => return Ok(()),
+    };
+
+    let project = &history.application.name;
+    let ending = planning::ending_services(&history.present(), proposal);
+    let losses = unmounted::losses_of(client, project, &history.query, &ending).await?;
+    match accepted {
+        Some(accepted) => settle(project, losses, &mut accepted.clone()),
+        None => unmounted::refuse(&losses, "`env set --no-release`, and then `up`"),
+    }
 }
 
 /// Plans the release of an `up`, and takes its backup if one is asked for.

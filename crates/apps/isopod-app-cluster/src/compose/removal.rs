@@ -22,7 +22,7 @@ use super::remains::Remains;
 use super::review::{settle, with_remains};
 use super::trash::{Doomed, Entry};
 use super::volumes::Deployed;
-use super::{Loaded, data, load, lock, of_services, variables, warn};
+use super::{Loaded, data, load, lock, of_services, unmounted, variables, warn};
 use crate::Address;
 use crate::commands::{delete, delete_quietly};
 use crate::console::stdout;
@@ -40,7 +40,7 @@ pub(super) const RESOURCES: [Resource; 9] = [
     Resource::NETWORK_POLICIES,
 ];
 /// The kinds that run a service's pods.
-pub(super) const CONTROLLERS: [Resource; 4] =
+pub(crate) const CONTROLLERS: [Resource; 4] =
     [Resource::DEPLOYMENTS, Resource::DAEMON_SETS, Resource::JOBS, Resource::CRON_JOBS];
 const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -185,7 +185,9 @@ pub(crate) async fn remove(
         let removal = review::Removal { is_whole, deleted, detached: BTreeSet::new() };
         review::removal(&application, &removal)
     };
-    settle(&project.name, losses(&doomed_claims), &mut accepted)?;
+    let mut all_losses = losses(&doomed_claims);
+    all_losses.extend(Box::pin(unmounted::losses(client, &project.name, &selected)).await?);
+    settle(&project.name, all_losses, &mut accepted)?;
 
     if doomed.is_empty() && matches!(volumes, Volumes::Keep { .. }) {
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
@@ -202,7 +204,7 @@ pub(crate) async fn remove(
         let mut entry = None;
         if has_grace {
             let (id, doomed) =
-                (isopod_trash::new_id(), Doomed { claims: &doomed_claims, node: None });
+                (isopod_trash::new_id(), Doomed { claims: &doomed_claims, nodes: &[] });
             entry = Some(
                 Entry::create(client, &project.name, &whole.namespace, &id, "down", doomed).await?,
             );

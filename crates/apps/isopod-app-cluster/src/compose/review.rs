@@ -81,6 +81,10 @@ impl Review {
         settle(&self.application.name, losses, &mut self.accepted)
     }
 
+    pub(super) fn accepted(&self) -> &BTreeSet<String> {
+        &self.accepted
+    }
+
     pub(super) fn commit(&self) -> Option<Commit> {
         self.proposal.commit.clone()
     }

@@ -17,7 +17,7 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{PersistentVolumeClaim, Secret};
 use isopod_kube_workload::object_name;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::document::{self, Slot};
@@ -54,8 +54,9 @@ pub struct Entry {
     pub namespace: String,
     /// The command that made it.
     pub author: Author,
-    /// The node whose engine has the replaced directories, in an entry of the same ID.
-    node: Option<String>,
+    /// The nodes whose engines have the replaced directories, each in an entry of the same ID.
+    #[serde(rename = "node", deserialize_with = "one_or_several")]
+    nodes: Vec<String>,
     /// The deleted claims, as they are created again.
     claims: Vec<Value>,
     /// The volumes of the other claims that the services mounted, by the claims' names.
@@ -71,21 +72,21 @@ pub struct Entry {
 #[derive(Default)]
 pub(super) struct Doomed<'a> {
     pub(super) claims: &'a [Value],
-    /// The node on which it replaces directories.
-    pub(super) node: Option<&'a str>,
+    /// The nodes on which it replaces directories.
+    pub(super) nodes: &'a [String],
 }
 
 impl Entry {
-    /// Saves an application's present state before a restore replaces its data on `node`. The caller
-    /// has its lock, and gives the replaced directories to that node's trash under the entry's ID.
+    /// Saves an application's present state before a restore replaces its data on `nodes`. The caller
+    /// has its lock, and gives the replaced directories to each node's trash under the entry's ID.
     pub async fn before_restore(
         client: &Client,
         project: &str,
         namespace: &str,
-        node: &str,
+        nodes: &[String],
         id: &str,
     ) -> Result<()> {
-        let doomed = Doomed { claims: &[], node: Some(node) };
+        let doomed = Doomed { claims: &[], nodes };
         Self::create(client, project, namespace, id, "restore", doomed).await.map(drop)
     }
 
@@ -120,7 +121,7 @@ impl Entry {
                 application: project.to_owned(),
                 namespace: namespace.to_owned(),
                 author: Author { time: Timestamp::now().rfc3339(), ..author },
-                node: doomed.node.map(str::to_owned),
+                nodes: doomed.nodes.to_vec(),
                 claims: doomed.claims.iter().map(claims::definition).collect(),
                 mounted,
                 running: running.collect(),
@@ -291,6 +292,15 @@ async fn list_stores(client: &Client, query: &Query) -> Result<Vec<Value>> {
         }
     }
     Ok(stores)
+}
+
+/// Reads a list of nodes. An entry of an earlier isopod has one name, or `null`.
+fn one_or_several<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::Null => Ok(Vec::new()),
+        Value::String(node) => Ok(vec![node]),
+        list => serde_json::from_value(list).map_err(serde::de::Error::custom),
+    }
 }
 
 fn name(id: &str) -> String {

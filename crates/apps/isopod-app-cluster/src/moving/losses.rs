@@ -14,6 +14,9 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::extension::SHARED_NETWORK_PREFIX;
+use isopod_transaction::review;
+
+use crate::compose::unmounted;
 
 /// The engine's own networks, on which containers have no names.
 const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
@@ -83,6 +86,37 @@ impl Losses {
                     self.add(&format!("network {network}"), &reason);
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Adds the data that a project's containers have outside any volume.
+    pub(super) async fn add_engine_layers(
+        &mut self,
+        engine: &isopod_client::Client,
+        own: &[ContainerSummary],
+    ) -> Result<()> {
+        for container in own {
+            let data = isopod_release::data_in_layer(engine, container).await?;
+            if !data.is_empty() {
+                self.add(
+                    "data",
+                    &review::unmounted_data((&container.name().to_owned(), &data)).text,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the data that its pods have there.
+    pub(super) async fn add_pod_layers(
+        &mut self,
+        client: &Client,
+        project: &str,
+        query: &Query,
+    ) -> Result<()> {
+        for loss in Box::pin(unmounted::losses(client, project, query)).await? {
+            self.add("data", &loss.text);
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         Change::Up(_) | Change::Fetch(_) | Change::Deploy(_) => {
             bail!("{} runs on the cluster: run `up` again", request.application)
         }
-        Change::Rollback(terms) => roll_back(found, terms, is_dry_run).await?,
+        Change::Rollback(terms) => roll_back(found, terms, request).await?,
         Change::SetVariables(terms) => {
             deployed.change_variables(&variable_update(terms, caller)).await?;
         }
@@ -88,8 +88,9 @@ fn volumes_of(found: &OnCluster, request: &Request, terms: &Down) -> Volumes {
 async fn roll_back(
     found: &OnCluster,
     terms: &isopod_app_api::Rollback,
-    is_dry_run: bool,
+    request: &Request,
 ) -> Result<()> {
+    let (is_dry_run, accepted) = (request.is_dry_run, &request.accepted_losses);
     refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
     let deployed = &found.deployed;
     let timeout = timeout(terms.wait_timeout_s);
@@ -100,6 +101,7 @@ async fn roll_back(
             services: &terms.services,
             is_dry_run,
             has_restored_data: terms.passwords,
+            accepted,
         };
         return deployed.roll_back(rollback, timeout).await;
     }
@@ -109,5 +111,5 @@ async fn roll_back(
     if is_dry_run {
         return deployed.plan_data_rollback(release, &backup_id).await;
     }
-    deployed.roll_back_data(release, &backup_id, terms.base, timeout).await
+    deployed.roll_back_data(release, &backup_id, terms.base, accepted, timeout).await
 }

@@ -82,21 +82,6 @@ impl<'a> Engine<'a> {
         Ok(text)
     }
 
-    /// Returns the data that a container has outside any volume.
-    pub(crate) async fn data_in_layer(
-        &self,
-        container: &ContainerSummary,
-    ) -> Result<BTreeSet<PathBuf>> {
-        let path = format!("/containers/{}/changes", container.id);
-        let changes: Option<Vec<FilesystemChange>> =
-            optional(self.client.get(&path).await)?.flatten();
-        let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
-        let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
-        // The mount point of a single file is in the container's layer too.
-        added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
-        Ok(review::data_among(&added))
-    }
-
     /// Returns the data outside any volume of each container that a goal replaces or removes.
     pub(crate) async fn unmounted_data(
         &self,
@@ -104,7 +89,7 @@ impl<'a> Engine<'a> {
     ) -> Result<BTreeMap<String, BTreeSet<PathBuf>>> {
         let mut holders = Vec::new();
         for container in self.members().await? {
-            let data = self.data_in_layer(&container).await?;
+            let data = data_in_layer(self.client, &container).await?;
             if !data.is_empty() {
                 holders.push((container, data));
             }
@@ -211,6 +196,20 @@ impl<'a> Engine<'a> {
         executor.supervision.skips_pre_start = goal.is_return;
         executor
     }
+}
+
+/// Returns the data that a container has outside any volume.
+pub async fn data_in_layer(
+    client: &Client,
+    container: &ContainerSummary,
+) -> Result<BTreeSet<PathBuf>> {
+    let path = format!("/containers/{}/changes", container.id);
+    let changes: Option<Vec<FilesystemChange>> = optional(client.get(&path).await)?.flatten();
+    let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
+    let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
+    // The mount point of a single file is in the container's layer too.
+    added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
+    Ok(review::data_among(&added))
 }
 
 /// Returns the entries of a release's record for the services in `replicas`.

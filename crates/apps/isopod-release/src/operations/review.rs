@@ -124,10 +124,10 @@ impl Worker<'_> {
         goal: &Goal,
         alternative: &str,
     ) -> Result<()> {
-        self.discarded_data(application, goal).await?.first().map_or(Ok(()), |loss| {
-            let Loss { text, id, .. } = loss;
-            Err(Error::Failed(format!("{text}. Or use {alternative} with --accept {id}")))
-        })
+        self.discarded_data(application, goal)
+            .await?
+            .first()
+            .map_or(Ok(()), |loss| Err(Error::Failed(review::refusal(loss, alternative))))
     }
 
     /// Returns the inputs of the last deployment that runs, and those of a submission.

@@ -112,6 +112,8 @@ pub struct Options {
     pub ingress_socket: Option<PathBuf>,
     /// The data root of this machine's engine, which has the timelines of compose projects.
     pub engine_data_root: Option<PathBuf>,
+    /// The socket of that engine, which knows what containers have written.
+    pub engine_endpoint: Option<isopod_client::Endpoint>,
 }
 
 impl Options {
@@ -165,6 +167,7 @@ impl Options {
             provider_id: None,
             ingress_socket: None,
             engine_data_root: None,
+            engine_endpoint: None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod container_logs;
+mod data;
 mod ingress;
 mod past;
 mod peers;
@@ -169,6 +170,12 @@ impl Service {
             }
             ["timeline", namespace, project] => {
                 past::timeline(agent, (namespace, project), &parameters).await
+            }
+            ["containerChanges", namespace, pod] => {
+                json(&data::changes(&*find(agent, namespace, pod, None)?).await?)
+            }
+            ["trash", application, id] => {
+                data::trash(agent, request.method(), (application, id), &parameters).await
             }
             ["containerLogs", namespace, pod, container] => {
                 container_logs::serve(find(agent, namespace, pod, None)?, container, &parameters)

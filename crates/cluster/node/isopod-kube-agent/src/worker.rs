@@ -10,6 +10,7 @@
 //!
 //! Each owns the state that only it needs. They share the [`PodState`], which does no IO.
 
+mod conceal;
 mod error;
 mod observer;
 mod probes;

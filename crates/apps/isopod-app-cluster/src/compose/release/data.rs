@@ -1,6 +1,7 @@
 //! The releases that save or replace data: `up --backup`, `rollback --data`, and the one that ends
 //! the restore of an engine's backup.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub(crate) struct DataRollback<'a> {
     number: u64,
     backup_id: &'a str,
     pub(super) base: Option<u64>,
+    pub(super) accepted: &'a BTreeSet<String>,
 }
 
 impl Deployed {
@@ -50,9 +52,10 @@ impl Deployed {
         number: u64,
         backup_id: &str,
         base: Option<u64>,
+        accepted: &BTreeSet<String>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let request = Request::Data(DataRollback { number, backup_id, base });
+        let request = Request::Data(DataRollback { number, backup_id, base, accepted });
         let options = Options::new(&self.address, timeout);
         super::submit(&self.connection.client, &self.name, &self.query, &request, &options).await?;
 
@@ -78,7 +81,7 @@ pub(super) async fn propose(
     client: &Client,
     site: &ClusterSite<'_>,
     options: &Options,
-    DataRollback { number, backup_id, base: _ }: DataRollback<'_>,
+    DataRollback { number, backup_id, base: _, accepted }: DataRollback<'_>,
 ) -> Result<Proposal<Services, Task>> {
     let request = RollbackRequest { to: Some(number), services: &[], restores_data: true };
     let plan = service::plan_rollback(site, &site.history.application, request).await?;
@@ -88,6 +91,7 @@ pub(super) async fn propose(
         services: &[],
         is_dry_run: false,
         has_restored_data: true,
+        accepted,
     };
     let planned =
         Planner::new(client, site.history, options).await?.rollback(&rollback, plan).await?;

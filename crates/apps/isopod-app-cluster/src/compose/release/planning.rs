@@ -326,6 +326,28 @@ impl RollbackSteps {
     }
 }
 
+/// Returns the services of which a release ends pods, by the names of their objects.
+pub(super) fn ending_services(
+    present: &Services,
+    proposal: &Proposal<Services, Task>,
+) -> BTreeSet<String> {
+    let task = &proposal.work;
+    let keeps_pods = |name: &String| {
+        let (Some(old), Some(new)) = (present.get(name), proposal.model.get(name)) else {
+            return false;
+        };
+        let (old, new) = (old.controller(), new.controller());
+        let replicas = new["spec"]["replicas"].as_u64().zip(task.replicas.get(name));
+        task.restore_from.is_none()
+            && old["kind"] == new["kind"]
+            && old["spec"]["template"] == new["spec"]["template"]
+            && replicas.is_none_or(|(new, old)| new >= u64::from(*old))
+    };
+
+    let replaced = task.steps.iter().map(|step| &step.name).filter(|name| !keeps_pods(name));
+    replaced.chain(&task.removed_first).chain(&task.removed_last).cloned().collect()
+}
+
 /// Returns the services that a plan gives an action, by the names of their objects.
 pub(super) fn objects_with(plan: &Plan, action: Action) -> BTreeSet<String> {
     plan.with(&[action]).keys().map(|name| object_name(name)).collect()

@@ -1,12 +1,12 @@
 //! `trash restore` and `trash erase` on a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use http::Method;
 use isopod_app::{Application, Outcome};
-use isopod_compose_executor::data::has_data;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_operations::objects;
@@ -14,7 +14,6 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{PersistentVolumeClaim, Pod, Secret};
 use isopod_kube_workload::label_value;
 use isopod_transaction::review;
-use isopod_trash::{OpenEntry, Origin, Trash};
 use serde_json::Value;
 
 use super::{Doomed, Entry, OBJECT_TYPE, STORES, erase, parts_of};
@@ -26,14 +25,7 @@ use crate::compose::{
     History, backups, data, document, is_outage, lock, removal, resource_of, volumes, warn,
 };
 use crate::console::stderr;
-use crate::engine::Engine;
 use crate::lifecycle::host_path;
-
-/// The directories that a restore has replaced on this node.
-struct Directories {
-    trash: Trash,
-    entry: OpenEntry,
-}
 
 impl Deployed {
     /// Deletes an entry of the trash for good.
@@ -82,16 +74,18 @@ impl Deployed {
         // These checks come before the first change.
         let stores = saved_stores(client, entry).await?;
         let claims = claims_in_the_way(client, entry).await?;
-        let directories = self.directories(entry).await?;
         let mut replaced = Vec::from_iter(claims.iter().map(|claim| claim.name().to_owned()));
-        for target in directories.iter().flat_map(|it| targets(&it.entry)) {
-            self.ensure_unshared(target).await?;
-            replaced.extend(has_data(target).then(|| target.display().to_string()));
+        for node in &entry.nodes {
+            let targets = entry.call_node(client, Method::GET, node, "").await?;
+            for (target, has_data) in serde_json::from_value::<BTreeMap<PathBuf, bool>>(targets)? {
+                self.ensure_unshared(node, &target).await?;
+                replaced.extend(has_data.then(|| target.display().to_string()));
+            }
         }
         let is_running = !volumes::Deployed::read(client, query).await?.controllers.is_empty();
         settle(name, review::undeletion(name, is_running, &replaced), &mut accepted)?;
 
-        let doomed = Doomed { claims: &claims, node: entry.node.as_deref() };
+        let doomed = Doomed { claims: &claims, nodes: &entry.nodes };
         let id = isopod_trash::new_id();
         let present =
             Entry::create(client, name, &query.namespace, &id, "trash restore", doomed).await?;
@@ -102,8 +96,11 @@ impl Deployed {
         for pair in entry.pairs() {
             pair.put_back(client).await?;
         }
-        if let Some(directories) = directories {
-            directories.exchange(&present)?;
+        let author = serde_json::to_string(&present.author)?;
+        let parameters = isopod_client::query(&[("successor", &present.id), ("author", &author)]);
+        for node in &entry.nodes {
+            let exchanged = entry.call_node(client, Method::POST, node, &parameters).await;
+            exchanged.with_context(|| format!("{name} is stopped: run this command again"))?;
         }
         for store in &stores {
             client.create(&resource_of(store)?, store).await?;
@@ -124,40 +121,18 @@ impl Deployed {
     }
 
     async fn erase_entry(&self, entry: &Entry) -> Result<()> {
-        // Those of another node expire there.
-        if entry.node.is_some() && entry.node == self.connection.local_node() {
-            match self.local_trash().await?.open(&self.name, &entry.id) {
-                Err(isopod_trash::Error::Unknown(_)) => {}
-                opened => opened?.erase()?,
+        let client = &self.connection.client;
+        for node in &entry.nodes {
+            match entry.call_node(client, Method::DELETE, node, "").await {
+                Err(error) if !is_gone(&error) => warn(format!("{error:#}; it expires there")),
+                _ => {}
             }
         }
-        erase(&self.connection.client, &entry.namespace, &entry.id).await
+        erase(client, &entry.namespace, &entry.id).await
     }
 
-    async fn directories(&self, entry: &Entry) -> Result<Option<Directories>> {
-        let Some(node) = &entry.node else { return Ok(None) };
-        ensure!(
-            entry.node == self.connection.local_node(),
-            "its data is on {node}: run this there"
-        );
-
-        let trash = self.local_trash().await?;
-        match trash.open(&self.name, &entry.id) {
-            Err(isopod_trash::Error::Unknown(_)) => {
-                bail!("the trash of {node} no longer has its data")
-            }
-            opened => Ok(Some(Directories { entry: opened?, trash })),
-        }
-    }
-
-    async fn local_trash(&self) -> Result<Trash> {
-        let info = Engine::of(&self.address)?.client.info().await?;
-        Ok(Trash::of(info.docker_root_dir.as_ref()))
-    }
-
-    /// Fails if a pod of another application on this node mounts a path within `target`.
-    async fn ensure_unshared(&self, target: &Path) -> Result<()> {
-        let node = self.connection.local_node().unwrap_or_default();
+    /// Fails if a pod of another application on a node mounts a path within `target`.
+    async fn ensure_unshared(&self, node: &str, target: &Path) -> Result<()> {
         let running = Query::with_fields(format!("spec.nodeName={node},status.phase=Running"));
         for pod in objects::list::<Pod>(&self.connection.client, &running).await? {
             let is_own = pod.namespace() == self.query.namespace
@@ -175,29 +150,31 @@ impl Deployed {
     }
 }
 
-impl Directories {
-    /// Puts them back, and gives the present ones to the entry `present`.
-    fn exchange(self, present: &Entry) -> Result<()> {
-        let mut replaced =
-            self.trash.create_for_cluster(&present.id, &present.application, &present.author)?;
-        // A directory returns before the paths inside it.
-        for item in self.entry.items.iter().rev().filter(|item| item.is_present()) {
-            let Origin::Path(target) = &item.origin else { continue };
-            if has_data(target) {
-                replaced.add(item.origin.clone(), target)?;
-            }
-            item.put_back(target)?;
-        }
-        Ok(())
+impl Entry {
+    /// Calls a node's agent about its part of this entry.
+    async fn call_node(
+        &self,
+        client: &Client,
+        method: Method,
+        node: &str,
+        parameters: &str,
+    ) -> Result<Value> {
+        // Any user of the namespace can have written these, and a server calls with all rights.
+        let is_plain = |name: &str| {
+            name.starts_with(char::is_alphanumeric)
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+        };
+        let Self { id, application, .. } = self;
+        ensure!([node, application, id].into_iter().all(is_plain), "the entry is damaged");
+
+        let path = format!("/api/v1/nodes/{node}/proxy/trash/{application}/{id}{parameters}");
+        let answer = client.send(method, &path, &Value::Null).await;
+        answer.with_context(|| format!("cannot use the data on the node {node}"))
     }
 }
 
-/// Returns the places to which an entry of the node has yet to return data.
-fn targets(entry: &OpenEntry) -> impl Iterator<Item = &Path> {
-    entry.items.iter().filter(|item| item.is_present()).filter_map(|item| match &item.origin {
-        Origin::Path(path) => Some(path.as_path()),
-        Origin::Volume { .. } => None,
-    })
+fn is_gone(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<isopod_kube_client::Error>().is_some_and(|it| it.code() == 410)
 }
 
 /// Returns the entry's Secrets and ConfigMaps. A server creates them with all rights, so they are held
@@ -225,7 +202,7 @@ async fn claims_in_the_way(client: &Client, entry: &Entry) -> Result<Vec<Value>>
         let claim = objects::find::<PersistentVolumeClaim>(client, &key).await?;
         // A replaced directory belongs into the very volume that it came from.
         ensure!(
-            claim.is_some_and(|it| entry.node.is_none() || it.spec.volume_name == *volume),
+            claim.is_some_and(|it| entry.nodes.is_empty() || it.spec.volume_name == *volume),
             "the volume {name} has been deleted since: bring it back first, if `isopod trash ls` has it"
         );
     }

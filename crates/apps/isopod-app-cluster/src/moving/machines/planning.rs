@@ -135,6 +135,7 @@ impl<'a> Planner<'a> {
         let domains = self.describe_domains(&mut rows).await?;
         let mut losses = Losses::default();
         losses.add_engine_peers(engine, name, &self.containers).await?;
+        losses.add_engine_layers(engine, &self.containers).await?;
         let all = engine.containers().list(false, &Filters::default()).await?;
         if let Some(other) = all.iter().find(|it| self.containers.iter().all(|own| own.id != it.id))
         {

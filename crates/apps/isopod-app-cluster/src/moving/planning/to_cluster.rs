@@ -157,6 +157,7 @@ impl Planner<'_> {
         let planned: BTreeSet<_> = application.services.iter().flat_map(domains_of).collect();
         proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
         proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
+        proposal.losses.add_engine_layers(engine, &self.containers).await?;
         if !planned.is_empty() {
             proposal.rows.extend(monitoring_rows(&engine.proxy().status().await?.settings));
         }

@@ -38,6 +38,7 @@ impl Planner<'_> {
         let pods: Vec<Pod> = objects::list(client, &self.query).await?;
         let controllers = self.deployed.typed_controllers();
         proposal.losses.add_cluster_peers(client, &self.query).await?;
+        proposal.losses.add_pod_layers(client, &self.project.name, &self.query).await?;
         let mut running = BTreeSet::new();
         for controller in &controllers {
             let workload = controller.workload();

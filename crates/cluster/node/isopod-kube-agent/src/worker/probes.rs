@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::{Worker, reachability};
+use super::{Worker, conceal, reachability};
 use crate::handlers::{self, Outcome};
 use crate::node::PROJECT_LABEL;
 
@@ -248,8 +248,13 @@ impl Probes {
     }
 
     async fn try_once(&self, probe: &Probe, checks_from_outside: bool) -> Outcome {
-        let outcome =
+        let mut outcome =
             Box::pin(handlers::run_probe(&self.worker, &self.id, &self.spec, probe)).await;
+        if let Outcome::Warning(text) | Outcome::Failure(text) | Outcome::Error(text) = &mut outcome
+            && self.worker.pod().label(PROJECT_LABEL).is_some()
+        {
+            *text = Box::pin(conceal::probe_output(&self.worker, &self.spec, text)).await;
+        }
         if checks_from_outside
             && has_passed(&outcome)
             && let Some(fault) = Box::pin(reachability::fault(&self.worker, &self.id)).await

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::StreamExt;
+use isopod_app_cluster::PathMasks;
 use isopod_command::output::{align, print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Flag, Group, Operands, Parsed, boolean, text, typed};
 use isopod_kube_addons::IngressQuestion;
@@ -16,6 +17,7 @@ use isopod_kube_client::Client;
 use isopod_kube_operations::status::Node;
 use isopod_proxy::parent::{LogLine, LogPage, Overview, RouteOverview};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 pub(super) use self::certificates::{AUTHORITY, CERTIFICATE, RENEW};
 pub(super) use self::maintenance::MAINTENANCE;
@@ -125,9 +127,13 @@ async fn list(flags: &Parsed) -> Result<()> {
 
     let mut totals = BTreeMap::new();
     let mut warnings = Vec::new();
+    let mut masks = PathMasks::default();
     for (node, overview) in overviews {
         warnings.extend(overview.limits.iter().map(|limit| format!("on node {node}, {limit}")));
-        for route in overview.routes {
+        for mut route in overview.routes {
+            for text in route.fault.iter_mut().chain(&mut route.failing_path) {
+                masks.conceal(&nodes.client, &route.name, text).await;
+            }
             let fault = route.fault.iter();
             warnings
                 .extend(fault.map(|it| format!("{} is down on node {node}: {it}", route.place)));
@@ -184,7 +190,9 @@ async fn logs(flags: &Parsed) -> Result<()> {
         let lines = pages.values().flat_map(|page| &page.lines);
         let mut shown = LogLine::select(lines, flags.on("errors"), &flags.operands);
         shown.sort_by(|(left, _), (right, _)| left.time.cmp(&right.time));
-        for (line, json) in &shown[shown.len().saturating_sub(tail)..] {
+        let last = shown[shown.len().saturating_sub(tail)..].iter().map(|(_, json)| *json);
+        let concealed = conceal(&nodes.client, last).await?;
+        for (line, json) in LogLine::select(&concealed, false, &[]) {
             if is_json {
                 writeln!(stdout(), "{json}")?;
             } else {
@@ -204,6 +212,23 @@ async fn logs(flags: &Parsed) -> Result<()> {
         tail = usize::MAX;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns lines of the log without stored values, which the proxy does not know.
+async fn conceal(client: &Client, lines: impl Iterator<Item = &String>) -> Result<Vec<String>> {
+    let mut masks = PathMasks::default();
+    let mut concealed = Vec::new();
+    for json in lines {
+        let line: Value = serde_json::from_str(json)?;
+        let mut masked = line.clone();
+        for field in ["path", "referrer"] {
+            if let Some(Value::String(text)) = masked.get_mut(field) {
+                masks.conceal(client, line["route"].as_str().unwrap_or_default(), text).await;
+            }
+        }
+        concealed.push(if masked == line { json.clone() } else { masked.to_string() });
+    }
+    Ok(concealed)
 }
 
 fn warn(warning: &str) -> Result<()> {

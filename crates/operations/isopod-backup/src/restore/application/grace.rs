@@ -1,6 +1,6 @@
 //! Keeps what a restore replaces of an application on a cluster.
 //!
-//! Each node moves its replaced directories to its engine's trash. If all of them are on this server,
+//! Each node moves its replaced directories to its engine's trash. Unless one is replicated,
 //! the cluster's trash gets an entry of the same ID, with which `trash restore` undoes the restore.
 
 use anyhow::{Context, Result};
@@ -29,27 +29,27 @@ pub(super) struct NodeEntry {
 pub(super) struct Grace {
     cluster: Cluster,
     namespace: String,
-    /// This server's node, if it has all the data that is replaced.
-    node: Option<String>,
+    /// The nodes with the data that is replaced, or none if the trash cannot keep all of it.
+    nodes: Vec<String>,
     pub(super) entry: NodeEntry,
 }
 
 impl Grace {
-    pub(super) fn new(deployed: &Deployed, node: Option<String>) -> Self {
+    pub(super) fn new(deployed: &Deployed, nodes: Vec<String>) -> Self {
         let (id, application) = (isopod_trash::new_id(), deployed.project.clone());
         Self {
             cluster: deployed.cluster.clone(),
             namespace: deployed.namespace.clone(),
-            entry: NodeEntry { id, application, is_whole: node.is_some() },
-            node,
+            entry: NodeEntry { id, application, is_whole: !nodes.is_empty() },
+            nodes,
         }
     }
 
     /// Saves the record. Call it while the application still has its controllers.
     pub(super) fn begin(&self) -> Result<()> {
-        let Self { cluster, namespace, node: Some(node), entry } = self else { return Ok(()) };
-        let NodeEntry { id, application, .. } = entry;
-        cluster.run(Entry::before_restore(&cluster.client, application, namespace, node, id))
+        let Self { cluster, namespace, nodes, entry } = self;
+        let NodeEntry { id, application, is_whole: true } = entry else { return Ok(()) };
+        cluster.run(Entry::before_restore(&cluster.client, application, namespace, nodes, id))
     }
 
     /// Deletes the saved record, since nothing was replaced after all.

@@ -76,6 +76,9 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
 
     let loads = plan_loads(saved, &mut outline)?;
     refuse_unloadable(loads.keys(), &controllers, &mut outline);
+    for loss in transfers.beyond_the_trash().filter(|_| !session.options.erases_now) {
+        outline.obstacles.push(format!("{loss}; run `isopod backup --pin`, and then add --now"));
+    }
     let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
     transfers.keep_replaced(&nodes, &deployed);
@@ -123,6 +126,7 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let controllers = Vec::from_iter(saved.controllers().cloned());
     describe_controllers(&stopped.controllers, &controllers, &mut outline);
     let loads = plan_loads(saved, &mut outline)?;
+    transfers.beyond_the_trash().for_each(|loss| outline.step("note", loss));
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
     transfers.keep_replaced(&nodes, &deployed);

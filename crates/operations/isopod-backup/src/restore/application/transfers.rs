@@ -222,24 +222,40 @@ impl Transfers {
         self.required.entry(host).or_default().push(path);
     }
 
-    /// Makes [`Transfers::run`] move the data that it replaces to the trash.
-    pub(super) fn keep_replaced(&mut self, nodes: &Nodes<'_>, deployed: &Deployed) {
-        let is_replaced = |(host, item): &(&Host, &Item)| {
-            let is_vacant = self.vacant.get(*host).is_some_and(|all| all.contains(&item.target));
-            item.data.item.outcome == Outcome::Saved && !is_vacant
-        };
+    /// Returns the items that replace data, with their machines.
+    fn replacing(&self) -> impl Iterator<Item = (&Host, &Item)> {
         let all =
             self.items.iter().flat_map(|(host, items)| items.iter().map(move |it| (host, it)));
-        let replaced = Vec::from_iter(all.filter(is_replaced));
-        if replaced.is_empty() || nodes.session.options.erases_now {
+        all.filter(|(host, item)| {
+            let is_vacant = self.vacant.get(*host).is_some_and(|all| all.contains(&item.target));
+            item.data.item.outcome == Outcome::Saved && !is_vacant
+        })
+    }
+
+    /// Returns a sentence for each replicated volume whose data is replaced.
+    pub(super) fn beyond_the_trash(&self) -> impl Iterator<Item = String> {
+        let items = self.replacing().map(|(_, item)| item);
+        items.filter(|item| item.target.starts_with(REPLICAS_DIRECTORY)).map(|item| {
+            format!(
+                "{} is replicated, so the trash cannot keep its present data",
+                item.data.item.name()
+            )
+        })
+    }
+
+    /// Makes [`Transfers::run`] move the data that it replaces to the trash.
+    pub(super) fn keep_replaced(&mut self, nodes: &Nodes<'_>, deployed: &Deployed) {
+        if self.replacing().next().is_none() || nodes.session.options.erases_now {
             return;
         }
 
-        let can_return = replaced.iter().all(|(host, item)| {
-            **host == Host::Local && !item.target.starts_with(REPLICAS_DIRECTORY)
-        });
-        let node = nodes.own.as_ref().filter(|_| can_return).map(|it| it.metadata.name.clone());
-        self.grace = Some(Grace::new(deployed, node));
+        let name = |(host, _): (&Host, &Item)| match host {
+            Host::Local => nodes.own.as_ref().map(|it| it.metadata.name.clone()),
+            Host::Remote { node, .. } => Some(node.clone()),
+        };
+        let names: Option<BTreeSet<String>> = self.replacing().map(name).collect();
+        let names = names.filter(|_| self.beyond_the_trash().next().is_none());
+        self.grace = Some(Grace::new(deployed, names.into_iter().flatten().collect()));
     }
 
     /// Replaces the data on all machines, or on none. `stop` stops the application, and `resume`
@@ -253,8 +269,9 @@ impl Transfers {
         resume: impl FnOnce() -> Result<()>,
     ) -> Result<Damage> {
         let grace = self.grace.take();
+        let replacing = BTreeSet::from_iter(self.replacing().map(|(host, _)| host.clone()));
         let mut shares = self.into_shares(session.options);
-        for (_, share) in shares.iter_mut().filter(|(_, share)| !share.items.is_empty()) {
+        for (_, share) in shares.iter_mut().filter(|(host, _)| replacing.contains(host)) {
             share.trash = grace.as_ref().map(|grace| grace.entry.clone());
         }
         let worker = Worker::of(session);
