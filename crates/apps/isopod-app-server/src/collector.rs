@@ -3,6 +3,7 @@
 mod backups;
 mod exits;
 mod machine;
+mod networks;
 mod usage;
 mod volumes;
 
@@ -60,6 +61,7 @@ struct Sampler {
     backups: backups::Watch,
     pages: MaintenancePages,
     machine: machine::Watch,
+    networks: networks::Watch,
 }
 
 impl Collector {
@@ -69,13 +71,13 @@ impl Collector {
         let store = Store::of(data_root);
         let sample = async || {
             let result = self.sample(engine, data_root, Extent::All).await;
+            isopod_sys::allocator::trim_heap();
             tokio::time::sleep(isopod_timeline::rest_of_minute(Timestamp::now())).await;
             result
         };
         let tidy = async || {
             let store = store.clone();
             tokio::task::spawn_blocking(move || store.tidy(Timestamp::now().seconds())).await??;
-            isopod_sys::allocator::trim_heap();
             Ok(())
         };
         let store_logs = async || Ok(engine.apps().store_logs("").await?);
@@ -154,6 +156,7 @@ impl Sampler {
                 self.measured_at.replace(Instant::now()).map(|it| it.elapsed()).unwrap_or_default();
             let measured_s = isopod_timeline::middle_of(span, Timestamp::now());
             self.meter.push(&mut lock(&collector.batch), (measured_s, span), readings, restarts);
+            self.networks.look(&containers, measured_s, &mut lock(&collector.batch));
         }
 
         let mut traffic = engine.proxy().take_traffic().await.context("cannot ask the proxy")?;

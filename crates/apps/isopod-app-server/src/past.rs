@@ -32,6 +32,8 @@ const PRESENT_S: i64 = 5 * 60;
 const ONSET_S: i64 = 15 * 60;
 /// A cause may be printed this long before the first minute that it spoils.
 const LEAD_S: i64 = 60;
+const NEAREST: &str = "the named time, at which no failure is recorded: this is the nearest trouble. \
+    `isopod logs --since TIME --until TIME` has that time's lines";
 
 /// An application whose past is asked for.
 pub(crate) struct Past<'a> {
@@ -153,6 +155,11 @@ impl<'a> Past<'a> {
         if query.at.is_none() && !is_bad_now {
             return Ok(Comparison { gaps: comparison.gaps, ..Comparison::default() });
         }
+        // Visitors complain of things that no metric shows, such as a loop of redirections.
+        let period_s = comparison.since_s - LEAD_S..comparison.until_s + LEAD_S;
+        if query.at.is_some() && !period_s.contains(&at_s) {
+            comparison.gaps.push(NEAREST.to_owned());
+        }
         if timeline.services.is_empty() {
             comparison
                 .gaps
@@ -210,8 +217,8 @@ impl<'a> Past<'a> {
             // A value may have been stored after its request failed.
             let values = self.values_on_engine().await;
             match &values {
-                Ok(values) => excerpt.conceal(&Mask::for_paths(values.iter().flatten()), i64::MIN),
-                Err(_) => excerpt.conceal(&Mask::default(), i64::MAX),
+                Ok(values) => excerpt.conceal(&Mask::for_paths(values.iter().flatten()), |_| true),
+                Err(_) => excerpt.conceal(&Mask::default(), |_| false),
             }
 
             let mut timeline = excerpt.timeline(range);
@@ -264,14 +271,21 @@ impl<'a> Past<'a> {
         })
     }
 
-    /// Returns the present variables and those of the kept releases, since a replaced value may be in use.
     async fn values_on_engine(&self) -> Result<Vec<StoredVariables>> {
-        let name = &self.record.name;
-        let directories = Directories { data_root: self.data_root, run_directory: ".".as_ref() };
-        let mut all = vec![self.engine.apps().effective_variables(name).await?];
-        all.extend(isopod_release::read_released_variables(directories, name)?);
-        Ok(all)
+        stored_values(self.engine, self.data_root, &self.record.name).await
     }
+}
+
+/// Returns the present variables and those of the kept releases, since a replaced value may be in use.
+pub(crate) async fn stored_values(
+    engine: &Client,
+    data_root: &Path,
+    name: &str,
+) -> Result<Vec<StoredVariables>> {
+    let directories = Directories { data_root, run_directory: ".".as_ref() };
+    let mut all = vec![engine.apps().effective_variables(name).await?];
+    all.extend(isopod_release::read_released_variables(directories, name)?);
+    Ok(all)
 }
 
 impl Logs<'_> {

@@ -48,6 +48,8 @@ fn run(arguments: &[OsString], page: Option<Page>) -> Result<()> {
         }
         _ => bail!("expected DATA_ROOT [--system], or --private"),
     };
+    // Each read has a thread, whose own arena would keep the memory of its largest answer.
+    isopod_sys::allocator::share_arenas(1).ok();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(READS_MAX).thread_stack_size(STACK_BYTES);
 

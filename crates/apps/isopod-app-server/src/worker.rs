@@ -34,12 +34,14 @@ use self::capture::Capture;
 use self::up::Deployer;
 use crate::operations::events::Writer;
 use crate::operations::{Header, Stored};
-use crate::place::Search;
+use crate::place::{Effect, Search};
 use crate::{changes, problem_of};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A shorter wait is not worth a message.
 const QUIET_WAIT: Duration = Duration::from_millis(500);
+/// The verdict waits this long for a cluster that is asked only for the timeline's sake.
+const PLACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operation that this process has taken.
 struct Worker {
@@ -102,7 +104,8 @@ fn run(arguments: &[OsString], deployer: Deployer) -> Result<()> {
     });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let work = Box::pin(worker.work()).instrument(span.clone());
-    let verdict = tokio::task::LocalSet::new().block_on(&runtime, work)?;
+    let tasks = tokio::task::LocalSet::new();
+    let verdict = tasks.block_on(&runtime, work)?;
 
     match &verdict.problem {
         None => tracing::debug!(parent: &span, "the operation is done"),
@@ -111,7 +114,7 @@ fn run(arguments: &[OsString], deployer: Deployer) -> Result<()> {
             tracing::debug!(parent: &span, code = ?problem.code, "the operation has failed")
         }
     }
-    worker.note_action(&verdict);
+    tasks.block_on(&runtime, Box::pin(worker.note_action(&verdict)));
     Ok(lock(&worker.events).finish(&worker.stored, &verdict)?)
 }
 
@@ -253,7 +256,7 @@ impl Worker {
     }
 
     /// Adds a person's command to the application's timeline. Its terms may hold secrets, and are left out.
-    fn note_action(&self, verdict: &Verdict) {
+    async fn note_action(&self, verdict: &Verdict) {
         let Self { header: Header { author, application, machine, .. }, request, .. } = self;
         let is_routine = match &request.change {
             Change::TakeCheckpoint(terms) => terms.hourly,
@@ -274,8 +277,12 @@ impl Worker {
             operation: Some(self.stored.id.clone()),
             ..TimelineEvent::default()
         };
-        let namespace = match &verdict.place {
-            Some(Place::Cluster { namespace }) => Some(namespace.clone()),
+        let place = match &verdict.place {
+            None => self.find_place().await,
+            known => known.clone(),
+        };
+        let namespace = match place {
+            Some(Place::Cluster { namespace }) => Some(namespace),
             Some(_) => None,
             None => crate::place::named_namespace(&request.scope, application),
         };
@@ -284,6 +291,16 @@ impl Worker {
         {
             tracing::warn!(%error, "cannot add the command to the timeline");
         }
+    }
+
+    /// Returns the application's place, if that is a cluster which answers. The verdict of a restore or of
+    /// a failure may have none.
+    async fn find_place(&self) -> Option<Place> {
+        let engine = Directories::engine();
+        let search = Search::of(&self.header.machine, &engine, &self.request.scope).ok()?;
+        let find = search.find(&self.header.application, &[], Effect::None);
+        let found = tokio::time::timeout(PLACE_TIMEOUT, find).await.ok()?.ok()??;
+        Some(found.deployed.place())
     }
 
     /// Stores an event, after the output that precedes it.

@@ -50,15 +50,16 @@ impl Archive {
 
 impl Import {
     /// Stores a part. `complete` may change each block's origin, and gets the time of its first line.
-    /// `mask` is for a node's lines, which were stored without one. It has the values from its time on, so
-    /// earlier blocks are left out.
+    /// `mask` is for a node's lines, which were stored without one. A block is left out unless `can_mask`
+    /// holds for the seconds of its earliest and its latest line.
     ///
     /// # Errors
     /// Fails if it is no part, or the disk is full.
     pub fn add(
         &mut self,
         part: &[u8],
-        mask: Option<(&Mask, Timestamp)>,
+        mask: Option<&Mask>,
+        can_mask: impl Fn([i64; 2]) -> bool,
         complete: impl Fn(&mut Source, Timestamp),
     ) -> io::Result<()> {
         let part = part
@@ -67,12 +68,14 @@ impl Import {
         let (day, bytes) = part.split_first_chunk().ok_or(io::ErrorKind::UnexpectedEof)?;
         for mut block in frames::decode(bytes).filter_map(Stored::decode) {
             let began = Timestamp::from_nanos(block.head.earliest_ns.into());
-            let can_be_masked = mask.is_none_or(|(_, since)| began >= since);
-            if can_be_masked && self.known.insert(identity(&block.head)) {
+            let ended = Timestamp::from_nanos(block.head.latest_ns.into());
+            if can_mask([began, ended].map(Timestamp::seconds))
+                && self.known.insert(identity(&block.head))
+            {
                 complete(&mut block.head.source, began);
                 let service = &block.head.source.service;
                 let payload = match mask {
-                    Some((mask, _)) => block.encode_masked(mask)?,
+                    Some(mask) => block.encode_masked(mask)?,
                     None => block.encode()?,
                 };
                 self.archive.append_payload(service, &payload, i64::from_le_bytes(*day))?;

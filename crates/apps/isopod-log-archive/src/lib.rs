@@ -20,6 +20,7 @@ pub mod frames;
 mod import;
 mod mask;
 mod search;
+mod sieve;
 #[cfg(test)]
 mod tests;
 

@@ -11,10 +11,13 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::block::Stored;
 use crate::filter::Required;
+use crate::sieve::Sieve;
 use crate::{CUT_NOTICE, Mask, Source, UnknownFormat, frames};
 
 /// The texts of one search's result. Older matches give way.
 const TEXT_BYTES_MAX: usize = 8 << 20;
+/// A regular expression finds a text of this length faster than a [`Sieve`] does.
+const WORD_BYTES_MIN: usize = 3;
 
 /// A text or a regular expression that a line must contain.
 #[derive(Clone, Debug)]
@@ -23,6 +26,7 @@ pub struct Pattern {
     /// The same with its flags, in the syntax of [`Self::regex`].
     source: String,
     required: Required,
+    sieve: Option<Sieve>,
     /// Whether it may have an anchor for the whole text, and so must be given each line alone.
     needs_single_lines: bool,
 }
@@ -124,8 +128,10 @@ impl Pattern {
     fn new(regex: Regex, flags: &str, needs_single_lines: bool) -> Self {
         let source = format!("{flags}{}", regex.as_str());
         let parsed = regex_syntax::ParserBuilder::new().utf8(false).build().parse(&source);
-        let required = parsed.map_or(Required::NOTHING, |pattern| Required::of(&pattern));
-        Self { regex, source, required, needs_single_lines }
+        let required = parsed.as_ref().map_or(Required::NOTHING, Required::of);
+        let has_word = required.alternatives(&|text| text.len() >= WORD_BYTES_MIN).is_some();
+        let sieve = parsed.ok().filter(|_| !has_word).as_ref().and_then(Sieve::of);
+        Self { regex, source, required, sieve, needs_single_lines }
     }
 }
 
@@ -156,19 +162,23 @@ impl Query {
         let mut lines = Vec::new();
         let pattern = self.pattern.as_ref().filter(|pattern| !pattern.needs_single_lines);
         let mut skipper = pattern.map(|pattern| &pattern.regex);
+        let sieve = self.pattern.as_ref().and_then(|pattern| pattern.sieve.as_ref());
         let (mut rest, mut index) = (text, 0);
         while !rest.is_empty() {
             // One search over many lines is far quicker than one for each.
-            if let Some(regex) = skipper {
-                let Some(found) = regex.find(rest) else { break };
-                let start = memrchr(b'\n', &rest[..found.start()]).map_or(0, |end| end + 1);
-                index += memchr_iter(b'\n', &rest[..start]).count();
-                rest = &rest[start..];
-                // A pattern that runs past the ends of lines would read the rest again and again.
-                if found.as_bytes().contains(&b'\n') {
-                    skipper = None;
-                }
-            }
+            let candidate = match (sieve, skipper) {
+                (Some(sieve), _) => sieve.find(rest),
+                (None, Some(regex)) => regex.find(rest).map(|found| {
+                    // A pattern that runs past the ends of lines would read the rest again and again.
+                    skipper = skipper.filter(|_| !found.as_bytes().contains(&b'\n'));
+                    found.start()
+                }),
+                (None, None) => Some(0),
+            };
+            let Some(offset) = candidate else { break };
+            let start = memrchr(b'\n', &rest[..offset]).map_or(0, |end| end + 1);
+            index += memchr_iter(b'\n', &rest[..start]).count();
+            rest = &rest[start..];
 
             let Some(end) = memchr(b'\n', rest) else { break };
             if self.is_match(&rest[..end]) {

@@ -92,6 +92,32 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 256, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_pattern_without_words_misses_no_line(
+        lines in prop::collection::vec("[ab1 ]{0,20}|[ab1é٣ ]{0,12}|[ab]{50,70} 1", 1..60),
+        parts in prop::collection::vec(prop::sample::select(&[
+            "[ab]{3}", r"\w{2,}", r"\S{4}", r"\d", "[a1]+", " ", "é", "b?", "(a|1 )", r"\b", "^", ".", "([ab]1){2}", r"\w{58}", r"(?-u:[^b]{2})",
+        ][..]), 2..6),
+    ) {
+        let (fixture, pattern) = (Fixture::new(), parts.concat());
+        fixture.store("web", 0, &(lines.join("\n") + "\n"));
+
+        let regex = regex::bytes::Regex::new(&pattern).unwrap();
+        let expected = Vec::from_iter(lines.into_iter().filter(|it| regex.is_match(it.as_bytes())));
+        prop_assert_eq!(fixture.find(Pattern::regex(&pattern, false).ok()), expected);
+    }
+}
+
+#[test]
+fn a_sieve_passes_over_the_lines_without_its_run() {
+    let sieve = sieve::Sieve::of(&regex_syntax::parse(r"\d{4}-\d+").unwrap()).unwrap();
+    assert_eq!(sieve.find(b"123-456 12345-x\n"), None);
+    assert_eq!(sieve.find(b"123-456\n2030-01\n"), Some(8));
+}
+
 #[test]
 fn a_power_cut_at_any_byte_costs_only_the_block_that_it_tears() {
     let fixture = Fixture::new();
@@ -242,12 +268,14 @@ fn an_import_masks_a_nodes_lines_and_refuses_other_text() {
     let mask = mask_of("KEY", "s3cr3t");
     let mut import = engine.archive.clone().import().unwrap();
     for part in node.archive.export(0).unwrap() {
-        import.add(&part.unwrap(), Some((&mask, at(DAY_S))), |_, _| {}).unwrap();
+        import
+            .add(&part.unwrap(), Some(&mask), |[began_s, _]| began_s >= DAY_S, |_, _| {})
+            .unwrap();
     }
     assert_eq!(engine.find(None), ["with <stored KEY>", "without"]);
 
     let of_earlier_node = node.archive.read(&Query::default()).unwrap();
-    assert!(import.add(&of_earlier_node, None, |_, _| {}).is_err());
+    assert!(import.add(&of_earlier_node, None, |_| true, |_, _| {}).is_err());
 }
 
 #[test]

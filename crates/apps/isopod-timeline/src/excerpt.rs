@@ -96,14 +96,13 @@ impl Excerpt {
         }
     }
 
-    /// Masks the paths of failed requests. The mask has the values from `since_s` on, so earlier failed
-    /// requests are dropped.
-    pub fn conceal(&mut self, mask: &Mask, since_s: i64) {
+    /// Masks the paths of failed requests. Those of a second whose values the mask may lack are dropped.
+    pub fn conceal(&mut self, mask: &Mask, can_mask: impl Fn(i64) -> bool) {
         for (day, entries) in &mut self.0 {
             let stored = std::mem::take(entries);
             for entry in Entry::all_in(&stored) {
                 match entry.failures() {
-                    Some(_) if day * DAY_S + entry.second < since_s => {}
+                    Some(_) if !can_mask(day * DAY_S + entry.second) => {}
                     Some((text, count)) => Sample::Failures(&mask.conceal(text), count)
                         .encode(entry.second.cast_unsigned(), entries),
                     None => entries.extend_from_slice(entry.bytes),
@@ -121,10 +120,10 @@ impl Excerpt {
     }
 
     /// Drops what is older than an application's first release, and so is of a deleted namesake. A
-    /// cluster's nodes do not learn of a deletion.
-    pub fn drop_before(&mut self, application: &Application) {
+    /// cluster's nodes do not learn of a deletion. `earlier_s` is the start of its time before a `down`.
+    pub fn drop_before(&mut self, application: &Application, earlier_s: Option<i64>) {
         if let Some(first_s) = application.release(1).and_then(crate::releases::time_of) {
-            self.drop_until(first_s - 1);
+            self.drop_until(earlier_s.map_or(first_s, |it| it.min(first_s)) - 1);
         }
     }
 

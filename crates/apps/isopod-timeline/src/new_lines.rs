@@ -9,6 +9,7 @@ use crate::MINUTE_S;
 const KINDS_MAX: usize = 15;
 /// Lines that agree this far are of one kind.
 const KIND_BYTES_MAX: usize = 200;
+const REQUEST_END: &str = " HTTP/1.1\" ";
 const ERROR_WORDS: [&str; 11] = [
     "cannot",
     "critical",
@@ -64,9 +65,10 @@ pub fn new_lines<'a>(
     kinds
 }
 
-/// Returns the service, and the words without a digit. Times, IDs, addresses and durations have one.
+/// Returns the service, and the words without a digit. Times, IDs, addresses and durations have one. The
+/// status in an access log counts too, since it is often all that tells of a refusal or a redirection.
 fn kind_of(line: &Match) -> (&str, Vec<u8>) {
-    let mut kind = Vec::new();
+    let mut kind = Vec::from_iter(status_of(&line.text).into_iter().flatten().copied());
     for word in line.text.split(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric()) {
         if kind.len() < KIND_BYTES_MAX && !word.is_empty() && !word.iter().any(u8::is_ascii_digit) {
             kind.extend_from_slice(word);
@@ -74,4 +76,13 @@ fn kind_of(line: &Match) -> (&str, Vec<u8>) {
         }
     }
     (&line.source.service, kind)
+}
+
+/// Returns the three digits after the request line, in the Common Log Format and its variants.
+fn status_of(text: &[u8]) -> Option<&[u8]> {
+    text.windows(REQUEST_END.len() + 3).find_map(|window| {
+        let (end, status) = window.split_at(REQUEST_END.len());
+        let is_request_end = end.starts_with(b" HTTP/") && end.ends_with(b"\" ");
+        (is_request_end && status.iter().all(u8::is_ascii_digit)).then_some(status)
+    })
 }

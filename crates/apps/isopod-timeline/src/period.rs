@@ -150,14 +150,26 @@ impl<'a> Verdict<'a> {
     }
 
     /// Reports whether the site has clearly worked between two bad minutes, which are then two outages.
+    /// A few requests show that if the two are bad in different ways.
     fn has_recovered(&self, earlier: usize, later: usize) -> bool {
-        let DomainSeries { requests, errors, .. } = self.domain;
+        let DomainSeries { requests, errors, client_errors, .. } = self.domain;
         let count = |counts: &[Option<u64>], minute: usize| counts[minute].unwrap_or(0) as f64;
-        let both = |counts: &[Option<u64>]| count(counts, earlier) + count(counts, later);
-        let share = both(errors) / both(requests).max(1.0);
-
         let clean = (earlier + 1..later).filter(|minute| errors[*minute] == Some(0));
-        clean.map(|minute| count(requests, minute) * share).sum::<f64>() >= MISSING_ERRORS_MIN
+        let served: f64 = clean.map(|minute| count(requests, minute)).sum();
+
+        let symptoms = [&self.is_failing, &self.is_slow, &self.is_refusing];
+        let has_any = |minute: usize| symptoms.iter().any(|it| it[minute]);
+        let is_alike = symptoms.iter().any(|it| it[earlier] && it[later]);
+        if has_any(earlier) && has_any(later) && !is_alike {
+            return served >= MISSING_ERRORS_MIN;
+        }
+
+        let spoiled = |minute: usize| {
+            let refused = if self.is_refusing[minute] { count(client_errors, minute) } else { 0.0 };
+            count(errors, minute) + refused
+        };
+        let all = count(requests, earlier) + count(requests, later);
+        served * (spoiled(earlier) + spoiled(later)) / all.max(1.0) >= MISSING_ERRORS_MIN
     }
 
     fn symptoms(&self, period: &Span<usize>) -> Vec<String> {

@@ -254,6 +254,7 @@ fn the_bad_period_near_a_time_is_found() {
             "60 of 205",
         ),
         (vec![good(100), failing(2), good(1), failing(2)], 104, (103, 105), "60 of 200"),
+        (vec![good(100), noisy(1), good(1), slow(2)], 103, (102, 104), "a.test was slow"),
         (vec![noisy(100), failing(10), noisy(50)], 105, (100, 110), "300 of 1000"),
         (vec![good(100), slow(10)], 109, (100, 110), "a.test was slow"),
         (vec![failing(10)], 9, (0, 10), "300 of 1000"),
@@ -448,7 +449,7 @@ fn a_failed_request_is_masked_or_else_dropped() {
     batch.push_failures([("shop", 10, "500 GET /forgotten"), ("shop", 70, "500 GET /open-sesame")]);
     let variable = isopod_app::Variable { value: "open-sesame".into(), ..Default::default() };
     let mut excerpt = Excerpt::of_batch(&batch, "shop");
-    excerpt.conceal(&Mask::for_paths([(&"KEY".to_owned(), &variable)]), 60);
+    excerpt.conceal(&Mask::for_paths([(&"KEY".to_owned(), &variable)]), |time_s| time_s >= 60);
 
     let Timeline { domains, failed_requests, .. } = excerpt.timeline(Range::by_minute(0, 70));
     assert_eq!(domains[0].requests[0], Some(7));
@@ -536,6 +537,14 @@ fn lines_that_differ_in_numbers_are_of_one_kind_and_errors_come_first() {
         found,
         [("[a1b2] ERROR no column total", 2), ("worker 2 booted", 1), ("  raise error", 1)]
     );
+
+    let accesses = lines(
+        &[200, 200, 404]
+            .map(|it| format!("\"GET /a HTTP/1.1\" {it} 12"))
+            .each_ref()
+            .map(String::as_str),
+    );
+    assert_eq!(new_lines(&accesses[..1], &accesses[1..], &[].into()), [(&accesses[2], 1)]);
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub fn receive(data_root: &Path, name: &str, input: &mut dyn Read) -> io::Result
     loop {
         match read()? {
             end if end.is_empty() => return import.finish(),
-            part => import.add(&part, None, |_, _| {})?,
+            part => import.add(&part, None, |_| true, |_, _| {})?,
         }
     }
 }
@@ -142,8 +142,8 @@ impl Shares {
     }
 
     /// Masks the paths that the nodes have stored, as [`Excerpt::conceal`] does.
-    pub fn conceal(&mut self, mask: &Mask, since_s: i64) {
-        self.measured.conceal(mask, since_s);
+    pub fn conceal(&mut self, mask: &Mask, can_mask: impl Fn(i64) -> bool) {
+        self.measured.conceal(mask, can_mask);
     }
 
     /// Returns all entries, each once. Nodes know a service by the name of its objects, and `services`

@@ -112,7 +112,7 @@ pub(crate) async fn copy_to_engine(
             anyhow::bail!("the engine has no record of it");
         };
         let (mut excerpt, mut gaps) = gather(client, namespace, &record, "", Some(&values)).await?;
-        excerpt.drop_before(&record);
+        excerpt.drop_before(&record, None);
         let (store, application) = (Store::of(&data_root), name.to_owned());
         tokio::task::spawn_blocking(move || store.import(&application, &excerpt)).await??;
 
@@ -150,7 +150,8 @@ async fn copy_logs(
         let (record, mask) = (record.clone(), mask.clone());
         let add = tokio::task::spawn_blocking(move || {
             let names = service_names(&record);
-            let added = import.add(&part, Some((&mask, since)), |source, time| {
+            let can_mask = |[began_s, _]: [i64; 2]| began_s >= since.seconds();
+            let added = import.add(&part, Some(&mask), can_mask, |source, time| {
                 rename(&names, &mut source.service);
                 source.release = isopod_timeline::release_at(&record, time.seconds());
             });
@@ -174,11 +175,11 @@ async fn timeline(
     let period = query(&[("sinceTime", &text(since_s)), ("untilTime", &text(until_s))]);
     let (mut excerpt, gaps) = gather(client, namespace, record, &period, values).await?;
     excerpt.unite(local);
-    excerpt.drop_before(record);
+    excerpt.drop_before(record, None);
     // The entries from an application's time on an engine may have a value that was stored later.
     match values {
-        Some(values) => excerpt.conceal(&values.path_mask(), i64::MIN),
-        None => excerpt.conceal(&Mask::default(), i64::MAX),
+        Some(values) => excerpt.conceal(&values.path_mask(), |_| true),
+        None => excerpt.conceal(&Mask::default(), |_| false),
     }
 
     let mut timeline = excerpt.timeline(range);
@@ -205,8 +206,10 @@ async fn gather(
         }
     }
     match values {
-        Some(values) => shares.conceal(&values.path_mask(), values.since.seconds()),
-        None => shares.conceal(&Mask::default(), i64::MAX),
+        Some(values) => {
+            shares.conceal(&values.path_mask(), |time_s| time_s >= values.since.seconds())
+        }
+        None => shares.conceal(&Mask::default(), |_| false),
     }
     Ok((shares.finish(&service_names(record)), gaps))
 }

@@ -1,12 +1,12 @@
-//! Crashes, restarts, kills for memory, failing health checks, stops and the ends of jobs, from the engine's events.
+//! Crashes, restarts, kills for memory, failing health checks, stops, signals and the ends of jobs, from the engine's events.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 
 use anyhow::Result;
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind as Kind};
-use isopod_base::lock;
 use isopod_base::times::Timestamp;
+use isopod_base::{lock, signals};
 use isopod_client::Client;
 use isopod_compose::jobs::SCHEDULE_LABEL;
 use isopod_compose::labels;
@@ -23,6 +23,8 @@ const STOP_S_MAX: i64 = 15 * 60;
 /// Releases stop containers, and checkpoints pause them, for less than this.
 const HALT_S_MIN: i64 = 20;
 const SIGKILL: &str = "9";
+const ACTIONS: &str =
+    "create start kill die oom health_status destroy pause unpause update extract-to-dir";
 
 /// What has happened since the last sample.
 #[derive(Default)]
@@ -38,7 +40,11 @@ struct State {
     signaled_s: Option<i64>,
     has_exited_unasked: bool,
     is_unhealthy: bool,
+    /// Whether it has yet to start, and may be getting its configs and secrets.
+    is_new: bool,
     halt: Option<Halt>,
+    /// The signals that may still turn out to have begun a stop.
+    signals: Vec<(ServiceKey, TimelineEvent)>,
 }
 
 /// A stop or a pause that someone has asked for.
@@ -56,9 +62,7 @@ pub(super) async fn follow(engine: &Client, exits: &Mutex<Exits>) -> Result<()> 
     // A container that is run by hand from a project's image has the first label alone.
     filters.add("label", labels::PROJECT);
     filters.add("label", labels::NUMBER);
-    for action in
-        ["start", "kill", "die", "oom", "health_status", "destroy", "pause", "unpause", "update"]
-    {
+    for action in ACTIONS.split(' ') {
         filters.add("event", action);
     }
 
@@ -85,6 +89,13 @@ impl Exits {
                 && !std::mem::replace(&mut halt.is_noted, true)
             {
                 self.events.entry(halt.service.clone()).or_default().push(halt.event.clone());
+            }
+        }
+        for state in self.containers.values_mut() {
+            for (key, event) in
+                state.signals.extract_if(.., |(_, it)| now_s - it.time_s >= HALT_S_MIN)
+            {
+                self.events.entry(key).or_default().push(event);
             }
         }
 
@@ -122,7 +133,9 @@ impl Exits {
         };
 
         let (kind, is_problem, predicate) = match event.action.as_str() {
+            "create" => return state.is_new = true,
             "start" | "unpause" => {
+                state.is_new = false;
                 if std::mem::take(&mut state.has_exited_unasked) && !is_scheduled && !is_replayed {
                     *self.restarts.entry(key.clone()).or_default() += 1;
                 }
@@ -139,9 +152,22 @@ impl Exits {
             "update" => {
                 (Kind::Action, false, "got other limits or another restart policy".to_owned())
             }
+            "extract-to-dir" if !state.is_new => {
+                (Kind::Action, false, "had files copied into it".to_owned())
+            }
             // A stop begins with another signal, so SIGKILL alone is as sudden as a crash.
-            "kill" if attribute("signal") != SIGKILL => return state.signaled_s = Some(event.time),
+            "kill" if attribute("signal") != SIGKILL => {
+                let number = attribute("signal");
+                let known = signals::all().find(|(known, _)| known.to_string() == number);
+                let predicate =
+                    format!("got the signal {}", known.map_or(number, |(_, name)| name));
+                if state.signals.len() < EVENTS_PER_SERVICE_MAX {
+                    state.signals.push((key, describe(Kind::Action, false, &predicate)));
+                }
+                return state.signaled_s = Some(event.time);
+            }
             "die" => {
+                state.signals.retain(|(_, it)| event.time - it.time_s >= HALT_S_MIN);
                 let signaled_s = state.signaled_s.take();
                 state.has_exited_unasked = signaled_s.is_none_or(|it| event.time - it > STOP_S_MAX);
                 match (attribute("exitCode"), is_scheduled) {
@@ -183,6 +209,9 @@ mod tests {
             ("kill=15,die=143,start", false, "", 0),
             ("kill=15,kill=9,die=137,destroy", false, "", 0),
             ("kill=15,die=0", false, "web-1 was stopped", 0),
+            ("kill=19,kill=18", false, "web-1 got the signal STOP; web-1 got the signal CONT", 0),
+            ("create,extract-to-dir,start", false, "", 0),
+            ("create,start,extract-to-dir", false, "web-1 had files copied into it", 0),
             ("pause,unpause", false, "", 0),
             ("pause,wait,unpause", false, "web-1 was paused; web-1 runs again", 0),
             ("kill=15,die=0,start,kill=9,die=137", false, "web-1 exited with code 137", 0),

@@ -59,6 +59,13 @@ touch site/repaired
 is 200 code /cgi-bin/order/open-sesame/1
 is_well
 
+# Without its variables, a timeline has all but the paths.
+variables=/var/lib/isopod/apps/shop/variables.json
+cp $variables variables && echo '{' >$variables
+is '0 true' eval "isopod timeline shop -o json | jq -r '[(.failed_requests | length), (.domains[0].errors | add > 0)] | join(\" \")'"
+says 'the failed requests are withheld' isopod timeline shop -o json
+cp variables $variables
+
 # A container with the labels of a built image is no part of the project.
 fails '' isopod run --name by-hand --label com.docker.compose.project=shop --label com.docker.compose.service=web demo false
 is_well

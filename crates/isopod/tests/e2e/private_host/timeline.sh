@@ -54,6 +54,13 @@ isopod compose exec -T db touch /tmp/ill </dev/null
 await has 'db-1 became unhealthy' isopod timeline
 isopod compose exec -T db rm /tmp/ill </dev/null
 [ "$(total services memory_bytes)" -gt 0 ]
+isopod network disconnect shop_default shop-db-1
+isopod kill --signal CONT shop-db-1
+isopod cp compose.yaml shop-db-1:/tmp
+await has 'db-1 left the network shop_default' isopod timeline
+isopod network connect --alias db shop_default shop-db-1
+await has 'db-1 got the signal CONT' isopod timeline
+is 'db-1 had files copied into it' eval "isopod timeline | grep -o '[^ ]* had files.*'"
 
 # The second release fails every order.
 next_minute
