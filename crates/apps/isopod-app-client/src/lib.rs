@@ -16,6 +16,7 @@
 mod access;
 mod follow;
 mod images;
+pub mod links;
 mod upload;
 
 use std::cell::RefCell;

@@ -143,6 +143,7 @@ fn run(server: &Server, way: Way, mut words: Vec<String>) -> Result<i32> {
         let port =
             listener.with_context(|| format!("cannot listen on port {port}"))?.local_addr()?.port();
         words.insert(1, format!("--port={port}"));
+        isopod_app_client::links::redirect_to(port);
         session = Session::Tunnel(port);
     }
 

@@ -101,7 +101,9 @@ impl Findings {
 
     /// Notes the findings in a ledger, and returns the changes that have lasted for `hold_s`.
     pub fn due(&self, ledger: &mut Ledger, now_s: i64, hold_s: i64) -> Vec<Alert> {
-        ledger.observe(&self.0, now_s, hold_s)
+        let mut due = ledger.observe(&self.0, now_s, hold_s);
+        alerts::add_links(&mut due, &Parsed::default());
+        due
     }
 }
 

@@ -111,6 +111,7 @@ impl Remote {
             Kind::Dashboard => {
                 let port = free_port(&own)?;
                 line.push(format!("--port={port}"));
+                isopod_app_client::links::redirect_to(port);
                 session = Session::Tunnel(port);
             }
             Kind::Account | Kind::Root => writeln!(stderr(), "On {}:", server.0)?,

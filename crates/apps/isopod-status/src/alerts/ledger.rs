@@ -73,15 +73,26 @@ pub struct Alert {
     pub(super) since: String,
     #[serde(flatten)]
     pub(super) subject: Option<Subject>,
+    /// The dashboard's page for the application in that minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) link: Option<String>,
 }
 
 impl Alert {
+    /// Links an application's alert to the dashboard at an origin.
+    pub(super) fn link_to(&mut self, origin: &str) {
+        self.link = self.subject.as_ref().map(|Subject { application, namespace }| {
+            let place = namespace.as_ref().map_or("engine".into(), |it| format!("cluster/{it}"));
+            format!("{origin}/#/applications/{place}/{application}/timeline/{:.16}Z", self.since)
+        });
+    }
+
     /// Returns the message that shows that a channel works.
     pub fn test() -> Self {
         let message = "alerts of isopod status arrive here".to_owned();
         let [part, key] = Default::default();
         let since = Timestamp::now().rfc3339();
-        Self { status: Change::Test, part, key, message, since, subject: None }
+        Self { status: Change::Test, part, key, message, since, subject: None, link: None }
     }
 
     /// Returns its identity, by which a receiver knows a repetition after a lost confirmation.
@@ -93,12 +104,14 @@ impl Alert {
 
     /// Returns it as one line about a machine.
     pub fn line(&self, host: &str) -> String {
-        let Self { part, message, since, subject, .. } = self;
-        // The dashboard has no lasting address, so the link to the minute is a command.
+        let Self { part, message, since, subject, link, .. } = self;
+        let page = link.as_ref().map(|link| format!("{link} or ")).unwrap_or_default();
         let link =
             subject.as_ref().map_or_else(String::new, |Subject { application, namespace }| {
                 let flag = namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
-                format!("; what changed: isopod explain{flag} {application} --at {since:.16}Z")
+                format!(
+                    "; what changed: {page}isopod explain{flag} {application} --at {since:.16}Z"
+                )
             });
         // The part `cluster` of "the cluster" is named once.
         let is_whole = host.strip_prefix("the ") == Some(part.as_str());
@@ -153,6 +166,7 @@ impl Ledger {
                     since: Timestamp::from_nanos(i128::from(entry.first_seen_s) * 1_000_000_000)
                         .rfc3339(),
                     subject: entry.subject.clone(),
+                    link: None,
                 });
                 true
             });
@@ -378,7 +392,9 @@ mod tests {
 
     #[test]
     fn an_applications_alert_names_the_minute_in_which_its_problem_began() {
-        for (namespace, words) in [(None, "shop"), (Some("prod"), "-n prod shop")] {
+        for (namespace, place, words) in
+            [(None, "engine", "shop"), (Some("prod"), "cluster/prod", "-n prod shop")]
+        {
             let subject =
                 Subject { application: "shop".into(), namespace: namespace.map(String::from) };
             let fault = Fault { subject: Some(subject), ..Fault::plain("web is down".into()) };
@@ -386,9 +402,15 @@ mod tests {
             let mut ledger = Ledger::default();
             ledger.observe(&reports, 11_410, 60);
 
-            let line = ledger.observe(&reports, 11_500, 60)[0].line("a");
-            let link = format!("what changed: isopod explain {words} --at 1970-01-01T03:10Z");
-            assert_eq!(line, format!("Problem on a: projects: web is down; {link}"));
+            let alert = &mut ledger.observe(&reports, 11_500, 60)[0];
+            alert.link_to("https://a.test");
+            let link =
+                format!("https://a.test/#/applications/{place}/shop/timeline/1970-01-01T03:10Z");
+            let ways = format!("{link} or isopod explain {words} --at 1970-01-01T03:10Z");
+            assert_eq!(
+                alert.line("a"),
+                format!("Problem on a: projects: web is down; what changed: {ways}")
+            );
         }
     }
 

@@ -12,10 +12,12 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::timeline::{TimelineEvent, TimelineEventKind};
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, chain, stored};
+use isopod_client::api::apps::SITE_SERVICE;
 use isopod_command::output::{stderr, stdout};
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_http::RequestError;
 
+use crate::connection::Connection;
 use crate::status::{Machine, Report, count};
 use ledger::{Alert, FORMAT, Ledger};
 use webhook::{Format, Throttled, Webhook};
@@ -36,7 +38,7 @@ pub(crate) const FLAGS: &[Flag] = &[
 const FLAGS_OF_WEBHOOK: [&str; 4] = ["every", "hold", "test-alert", "webhook-format"];
 const DEFAULT_HOLD: Duration = Duration::from_secs(60);
 
-pub(crate) struct Alerter {
+pub(crate) struct Alerter<'a> {
     webhook: Webhook,
     /// The name of the machine that the alerts are about.
     host: String,
@@ -47,11 +49,13 @@ pub(crate) struct Alerter {
     ledger_path: PathBuf,
     /// The data root whose timeline gets the alerts, unless they are about another machine.
     data_root: Option<PathBuf>,
+    /// They choose the engine.
+    flags: &'a Parsed,
 }
 
-impl Alerter {
+impl<'a> Alerter<'a> {
     /// Returns `None` if no webhook is given.
-    pub(crate) fn from_flags(flags: &Parsed, machine: &Machine) -> Result<Option<Self>> {
+    pub(crate) fn from_flags(flags: &'a Parsed, machine: &Machine) -> Result<Option<Self>> {
         let url = match (flags.get("webhook"), flags.get("webhook-file")) {
             (Some(_), Some(_)) => bail!("--webhook and --webhook-file exclude each other"),
             (Some(url), None) => url.to_owned(),
@@ -91,6 +95,7 @@ impl Alerter {
             hold: duration("hold")?.unwrap_or(DEFAULT_HOLD),
             ledger_path: ledger_path(&identity),
             data_root: matches!(machine, Machine::Local).then(crate::outlook::data_root),
+            flags,
         }))
     }
 
@@ -146,6 +151,7 @@ impl Alerter {
             due = ledger.observe(reports, now_s, 0);
         }
 
+        add_links(&mut due, self.flags);
         let mut delivery = Ok(());
         for alert in &due {
             match self.send(alert) {
@@ -182,6 +188,21 @@ impl Alerter {
         writeln!(stdout(), "{text}").ok();
         Ok(())
     }
+}
+
+/// Links the alerts of applications to the dashboard: on the site's domain, or else at its local address.
+pub(crate) fn add_links(alerts: &mut [Alert], flags: &Parsed) {
+    if alerts.iter().all(|alert| alert.subject.is_none()) {
+        return;
+    }
+    let ask = async { Ok(Connection::from_flags(flags)?.client()?.proxy().status().await?.routes) };
+    // The domain of an engine that does not answer would lead nowhere.
+    let routes = crate::block_on(crate::engine::in_time(ask)).unwrap_or_default();
+    let origin = match routes.iter().find(|route| route.service == SITE_SERVICE) {
+        Some(route) => route.url.trim_end_matches('/').to_owned(),
+        None => format!("http://127.0.0.1:{}", isopod_app_client::links::PORT),
+    };
+    alerts.iter_mut().for_each(|alert| alert.link_to(&origin));
 }
 
 /// Adds an alert that was sent to the timeline of the application that it names, or else to all.
@@ -224,7 +245,7 @@ mod tests {
 
     const OK: (&str, &str) = ("200 X", "");
 
-    fn alerter(url: &str, ledger_path: PathBuf) -> Result<Alerter> {
+    fn alerter(url: &str, ledger_path: PathBuf) -> Result<Alerter<'static>> {
         Ok(Alerter {
             webhook: Webhook::new(url, None)?,
             host: "a".into(),
@@ -233,6 +254,7 @@ mod tests {
             hold: Duration::ZERO,
             ledger_path,
             data_root: None,
+            flags: Box::leak(Box::default()),
         })
     }
 

@@ -1,8 +1,8 @@
 // An application's metrics and events over hours or days, and a closer look at one time.
 
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import type { Comparison, LogLines, Timeline, TimelineEvent } from "../../../generated/schema";
-import type { Application } from "../../api/applications";
+import { type Application, may } from "../../api/applications";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
 import { compare, searchLogs, timeline } from "../../api/site";
@@ -13,12 +13,15 @@ import { type Mark, PeriodChart, type Series } from "../../components/period-cha
 import { Loaded, Notice } from "../../components/states";
 import { useTask } from "../../components/task";
 import { formatNumber } from "../../format";
+import { useRoute } from "../../router";
 import { reveal } from "./activity";
 import { forkAction } from "./checkpoints";
+import { applicationHref } from "./list";
 import { describeLine, FoundLines } from "./search";
 
 const PERIODS = { "1 hour": 1, "24 hours": 24, "7 days": 7 * 24, "30 days": 30 * 24 };
 const EVENTS_SHOWN = 200;
+const NEEDS_ROLE = "The logs of a time need the role deployer.";
 const COUNT: Scale = { color: "accent", floor: 4, format: formatNumber };
 const DURATION: Scale = { color: "accent", floor: 4, format: (ms) => `${formatNumber(ms)} ms` };
 
@@ -54,26 +57,42 @@ function marksOf(events: TimelineEvent[]): Mark[] {
   return events.filter(({ kind }) => kind === "release").map(mark);
 }
 
+/** Returns the shortest period from a day on that has a time, in hours. */
+function periodOf(timeMs: number): number {
+  const hasTime = (hours: number) => hours >= 24 && Date.now() - timeMs < hours * 3_600_000;
+  return Object.values(PERIODS).find(hasTime) ?? PERIODS["30 days"];
+}
+
+/** The address may end with a time to examine, as the link of an alert does. */
 export function TimelineTab({ application }: { application: Application }) {
-  const [hours, setHours] = useState(24);
+  const route = useRoute();
+  const linked = route[route.lastIndexOf("timeline") + 1];
+  const linkedMs = Date.parse(linked ?? "");
+  const [hours, setHours] = useState(periodOf(linkedMs || Date.now()));
   const live = useLive(timeline(application, hours));
   const moment = useTask<Moment>();
-  const choose = (seconds: number) => {
-    const stepS = live.data?.step_s ?? 60;
+  const choose = (seconds: number, stepS = live.data?.step_s ?? 60) => {
     const start = Math.floor(seconds / stepS) * stepS;
     const [since = "", until = ""] = [start, start + stepS].map((it) =>
       new Date(it * 1000).toISOString(),
     );
     const time = new Date(Math.min(seconds * 1000, Date.now()));
-    moment.run(async () => ({
-      time,
-      comparison: await compare(application, time.toISOString()),
-      logs: await searchLogs(application, { since, until, limit: "500" }),
-    }));
+    // The address bar then has a link for a colleague.
+    history.replaceState(null, "", applicationHref(application, "timeline", time.toISOString()));
+    moment.run(async () => {
+      if (!may(application, "deployer")) throw new Error(NEEDS_ROLE);
+      const comparison = await compare(application, time.toISOString());
+      const logs = await searchLogs(application, { since, until, limit: "500" });
+      return { time, comparison, logs };
+    });
   };
+  useEffect(() => {
+    if (linkedMs) choose(linkedMs / 1000, 60);
+  }, [linkedMs]);
 
   return (
     <>
+      {linked && !linkedMs && <Notice>{`The time in this link is invalid: ${linked}`}</Notice>}
       <div class="form-row">
         <select
           aria-label="Period"
