@@ -31,6 +31,9 @@ pub struct Config {
     pub logs_requests: bool,
     /// The most connections of clients. The default fits the process's limit of descriptors.
     pub connections_max: Option<usize>,
+    /// Whether clients connect to ports 80 and 443 of a Service, whichever ports the listeners have.
+    #[serde(default)]
+    pub is_behind_service: bool,
 }
 
 /// A class of requests, and their way to a backend.

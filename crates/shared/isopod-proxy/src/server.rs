@@ -280,7 +280,10 @@ impl Client {
         let may_announce = visitor::is_listed(&self.proxy.table().proxy_protocol, peer);
         let announced =
             if may_announce { proxy_protocol::read(&mut incoming.stream).await? } else { None };
-        let origin = Origin::new(peer, announced, self.port, incoming.tls.is_some());
+        let is_tls = incoming.tls.is_some();
+        let usual_port = if is_tls { 443 } else { 80 };
+        let port = if self.proxy.table().is_behind_service { usual_port } else { self.port };
+        let origin = Origin::new(peer, announced, port, is_tls);
 
         let stream: Box<dyn Stream> = match incoming.establish().await? {
             Established::Plain(stream) => Box::new(stream),

@@ -48,6 +48,7 @@ pub(crate) struct Table {
     /// The rate limiters, which carry over too.
     rates: HashMap<RateKey, Arc<RateLimiter>>,
     pub(crate) logs_requests: bool,
+    pub(crate) is_behind_service: bool,
     /// The peers from which any route takes a PROXY header.
     pub(crate) proxy_protocol: Vec<Subnet>,
 }
@@ -67,12 +68,14 @@ pub(crate) struct ActiveRoute {
 
 impl Table {
     pub(crate) fn new(config: Config, connections_max: usize, previous: &Self) -> Self {
-        let Config { routes, certificates, challenges, logs_requests, .. } = config;
+        let Config { routes, certificates, challenges, logs_requests, is_behind_service, .. } =
+            config;
         let mut table = Self {
             router: Router::new(&routes),
             certificates: certificates::Store::new(certificates, &previous.certificates),
             challenges,
             logs_requests,
+            is_behind_service,
             ..Self::default()
         };
         // By default a route may use three quarters of the connections, so that it cannot starve

@@ -5,7 +5,7 @@
 
 use isopod_kube_types::core::{
     Node, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
-    PersistentVolumeClaim, PersistentVolumeSpec, Secret, VolumePhase,
+    PersistentVolumeClaim, PersistentVolumeSpec, Secret, Service, VolumePhase,
 };
 use isopod_kube_types::{Map, Meta, PartialObject};
 use serde_json::Value;
@@ -20,6 +20,8 @@ const VOLUME_NODE_ANNOTATION: &str = "local.path.provisioner/selected-node";
 const CLAIM_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 /// The annotation that lists the nodes with a copy of a group of replicated volumes.
 const MEMBERS_ANNOTATION: &str = "isopod.io/members";
+/// The label of a Service in `kube-system` that gives the Gateway with this UID its address.
+const GATEWAY_UID_LABEL: &str = "isopod.io/gateway-uid";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Checks a write by the add-ons of `node`.
@@ -31,7 +33,7 @@ pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Res
         // The request names no kind for a custom resource.
         ("", _) if decode::<PartialObject>(object)?.kind == "Gateway" => (
             gives_gateway_only_own_addresses(request, node, object)?,
-            "add only that node's addresses",
+            "add only that node's addresses, or that of the Gateway's Service",
         ),
         ("PersistentVolume", Operation::Delete) => {
             let volume: PersistentVolume = decode(request.old)?;
@@ -94,8 +96,13 @@ fn gives_gateway_only_own_addresses(
     let new: AddressedGateway = decode(object)?;
     let node: Node = request.get("", node)?.unwrap_or_default();
 
+    let gateway: PartialObject = decode(request.old)?;
+    let mut services: Vec<Service> = request.list("kube-system")?;
+    services.retain(|service| service.label(GATEWAY_UID_LABEL) == Some(gateway.uid()));
+
     Ok(new.status.addresses.iter().all(|address| {
-        let is_own = node.status.addresses.iter().any(|own| own.address == address.value);
+        let is_own = node.status.addresses.iter().any(|own| own.address == address.value)
+            || services.iter().any(|service| service.spec.cluster_ip == address.value);
         old.status.addresses.contains(address) || address.r#type == "IPAddress" && is_own
     }))
 }

@@ -23,6 +23,8 @@ pub const NGINX_CONTROLLER: &str = "k8s.io/ingress-nginx";
 pub const NGINX_CLASS: &str = "nginx";
 /// The controller of the GatewayClasses that the add-on serves.
 pub const GATEWAY_CONTROLLER: &str = "traefik.io/gateway-controller";
+/// The label of a Service in `kube-system` that gives the Gateway with this UID its address.
+pub const GATEWAY_UID_LABEL: &str = "isopod.io/gateway-uid";
 const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 impl User {

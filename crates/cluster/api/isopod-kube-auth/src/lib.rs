@@ -33,9 +33,9 @@ use serde_json::Value;
 use crate::views::{NodeBound, Object};
 
 pub use addons::{
-    CERTIFICATES_NAMESPACE, GATEWAY_CONTROLLER, INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION,
-    NGINX_CLASS, NGINX_CONTROLLER, reads_ingress_secret, serves_ingresses,
-    serves_ingresses_by_label,
+    CERTIFICATES_NAMESPACE, GATEWAY_CONTROLLER, GATEWAY_UID_LABEL, INGRESS_LABEL,
+    INGRESS_SETTINGS_ANNOTATION, NGINX_CLASS, NGINX_CONTROLLER, reads_ingress_secret,
+    serves_ingresses, serves_ingresses_by_label,
 };
 pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditPolicyError, AuditStage};
 pub use bootstrap_token::bootstrap_user;

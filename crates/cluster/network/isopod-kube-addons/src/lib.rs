@@ -188,6 +188,7 @@ pub async fn run(client: Client, options: Options, edge: EdgeOptions) -> Result<
         ("traefik", Box::pin(ingress::run(context.clone(), edge, policies))),
         ("traefik", Box::pin(ingress::publish_service(context.clone()))),
         ("traefik", Box::pin(ingress::install_gateway_api(context.clone()))),
+        ("traefik", Box::pin(ingress::publish_gateway_services(context.clone()))),
         ("metrics-server", Box::pin(metrics::run(context.clone()))),
         ("local-storage", Box::pin(storage::run(context.clone()))),
         ("manifests", Box::pin(manifests::run(context.clone()))),

@@ -76,6 +76,7 @@ pub(crate) async fn run(context: Arc<Context>, latest: watch::Sender<Latest>) ->
         snapshot.namespaces = watches.namespaces.list();
         snapshot.node = context.node();
         snapshot.proxies = proxies(&context);
+        snapshot.gateway_ports = ingress::private_ports(&context);
         if context.is_enabled("coredns") {
             snapshot.dns = crate::dns::addresses(&context);
         }
@@ -154,7 +155,9 @@ fn placement(context: &Context) -> ProxyPlacement {
     }
     let mut others = ingress::serving_nodes(context);
     others.retain(|node| node.name() != context.node_name());
-    let other_nodes = others.iter().flat_map(|node| Node::of(node).addresses).collect();
+    // Private Gateways are served at the addresses from which the controllers connect.
+    let addresses = others.iter().flat_map(|node| Node::of(node).addresses);
+    let other_nodes = addresses.chain(proxies(context)).collect();
     ProxyPlacement { is_local: ingress::serves_here(context), other_nodes }
 }
 

@@ -11,7 +11,7 @@ mod sources;
 mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::DirBuilder;
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
@@ -37,10 +37,12 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use self::gateways::Gateways;
+use self::chart_config::Settings;
 pub(crate) use self::gateways::{
-    GatewayCaches, has_gateways, install as install_gateway_api, on_gateway_change,
+    GatewayCaches, has_gateways, install as install_gateway_api, on_gateway_change, private_ports,
+    publish_services as publish_gateway_services,
 };
+use self::gateways::{Gateways, PrivateProxies};
 pub(crate) use self::placement::{class, on_placement_change, served, serves_here, serving_nodes};
 use self::ports::Ports;
 use self::reports::{ACCESS_LOG, Outages};
@@ -69,6 +71,8 @@ struct Controller {
     engine: Option<Link<NodeConfig, Overview>>,
     sources: Sources,
     gateways: Gateways,
+    private: PrivateProxies,
+    queue: WorkQueue<()>,
     /// The routes of the last update.
     routes: Vec<Route>,
     problems: BTreeSet<Problem>,
@@ -133,6 +137,8 @@ pub(crate) async fn run(
         engine: None,
         sources,
         gateways,
+        private: PrivateProxies::default(),
+        queue: queue.clone(),
         routes: Vec::new(),
         problems: BTreeSet::new(),
         outages: Outages::default(),
@@ -140,7 +146,7 @@ pub(crate) async fn run(
     };
     loop {
         let mut has_updated = false;
-        let has_routes = !controller.routes.is_empty();
+        let has_routes = !controller.routes.is_empty() || !controller.private.is_empty();
         tokio::select! {
             () = queue.next() => {
                 let snapshot = policies.borrow_and_update().clone().unwrap_or_default();
@@ -172,7 +178,7 @@ pub(crate) async fn run(
         let has_port = controller.has_port();
         if (is_listening.swap(has_port, Ordering::Relaxed) != has_port) || has_updated {
             status_queue.add(());
-            controller.gateways.publish(has_port);
+            controller.gateways.publish(has_port, &controller.private);
         }
     }
 }
@@ -202,17 +208,22 @@ async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
 }
 
 impl Controller {
-    /// Runs the proxy while this node has an Ingress or a Gateway to serve, unless the engine's does that.
     async fn update(&mut self, policies: &Snapshot) -> Result<()> {
-        let ingresses = self.ingresses();
         let settings = service::settings(&self.context);
-        let objects = self.gateways.objects(&settings).await;
+        let public = self.update_public(&settings, policies).await;
+
+        let Self { context, edge, gateways, private, .. } = self;
+        let complete = |config: &mut Config| complete(context, edge, &settings, config);
+        public.and(private.update(context, edge, &gateways.plan, complete).await)
+    }
+
+    /// Runs the proxy while this node has an Ingress or a Gateway to serve, unless the engine's does that.
+    async fn update_public(&mut self, settings: &Settings, policies: &Snapshot) -> Result<()> {
+        let ingresses = self.ingresses();
+        let objects = self.gateways.objects(settings).await;
         let table = self.sources.table(&ingresses, &objects, policies).await;
         let Table { mut config, mut problems, gateways } = table;
-        config.sources = source_addresses(&self.context, &config);
-        config.logs_requests = self.edge.logs_requests;
-
-        settings.apply(&mut config);
+        complete(&self.context, &self.edge, settings, &mut config);
         problems.extend(ingresses.iter().filter_map(|ingress| settings.problem(ingress.key())));
         self.routes.clone_from(&config.routes);
 
@@ -271,20 +282,27 @@ impl Controller {
             let routes = Overview::new(&self.routes, &health, 0);
             self.overview.send_replace(Overview { is_listening, traffic, ..routes });
         }
-        self.outages.report(&self.context, &self.gateways.plan, &self.overview.borrow());
+
+        let mut all = self.overview.borrow().clone();
+        if !self.private.is_empty() {
+            let access_log = self.open_access_log();
+            let on_crash = || self.queue.add(());
+            all.routes.extend(self.private.check_health(access_log.as_ref(), on_crash).await);
+        }
+        self.outages.report(&self.context, &self.gateways.plan, &all);
     }
 
     /// The sites are served without a log too.
+    fn open_access_log(&self) -> Option<File> {
+        let opened = AccessLog::new(self.edge.directory.as_ref()?.join(ACCESS_LOG)).open();
+        opened.inspect_err(|error| tracing::debug!("cannot open the access log: {error}")).ok()
+    }
+
     async fn share_access_log(&mut self) {
-        let Some(directory) = self.edge.directory.as_ref().filter(|_| !self.routes.is_empty())
-        else {
-            return;
-        };
-        let shared = match AccessLog::new(directory.join(ACCESS_LOG)).open() {
-            Ok(file) => self.proxy.share_access_log(&file).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = shared {
+        if !self.routes.is_empty()
+            && let Some(file) = self.open_access_log()
+            && let Err(error) = self.proxy.share_access_log(&file).await
+        {
             tracing::debug!("the Ingress proxy has no access log: {error}");
         }
     }
@@ -323,6 +341,13 @@ impl Controller {
         }
         result
     }
+}
+
+/// Adds the settings that all proxies of this node share.
+fn complete(context: &Context, edge: &EdgeOptions, settings: &Settings, config: &mut Config) {
+    config.sources = source_addresses(context, config);
+    config.logs_requests = edge.logs_requests;
+    settings.apply(config);
 }
 
 /// Returns the address from which each pod of another node is reached. NetworkPolicy takes it for

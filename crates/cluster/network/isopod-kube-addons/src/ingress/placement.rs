@@ -86,8 +86,18 @@ pub(super) fn proxy_nodes(context: &Context) -> Vec<Arc<NodeView>> {
     nodes
 }
 
+/// Calls `changed` when the result of [`proxy_nodes`] may have changed.
+pub(super) fn on_proxy_node_change(context: &Context, changed: impl Fn() + Send + 'static) {
+    context.informers.nodes().on_change(move |change| {
+        let label = |node: &NodeView| label(node).map(str::to_owned);
+        if change.differs(Node::of) || change.differs(label) || change.differs(is_machine) {
+            changed();
+        }
+    });
+}
+
 /// Returns whether a node runs the add-ons, unlike a kubelet's or a simulated one.
-pub(super) fn is_machine(node: &NodeView) -> bool {
+fn is_machine(node: &NodeView) -> bool {
     node.annotation(ROLE_ANNOTATION).is_some()
 }
 

@@ -3,13 +3,14 @@
 //! Its endpoints are the serving nodes. It also carries the settings of the HelmChartConfig to
 //! them, since that object may hold secrets and only servers read it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::Backoff;
-use isopod_kube_auth::{INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION};
+use isopod_kube_auth::INGRESS_SETTINGS_ANNOTATION;
 use isopod_kube_client::{Client, Key, Patch, Query, Resource, TypedInformer, WorkQueue};
-use isopod_kube_network::{Node, NodeView};
+use isopod_kube_network::NodeView;
 use isopod_kube_types::core::{
     LoadBalancerIngress, NodeAddressType, Protocol, Service, ServiceType,
 };
@@ -18,7 +19,7 @@ use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Kind, Meta, merge_patch};
 
 use super::chart_config::{HelmChartConfig, Settings};
-use super::placement::{is_machine, proxy_nodes};
+use super::placement::{on_proxy_node_change, proxy_nodes};
 use super::{HTTP_PORT, HTTPS_PORT};
 use crate::builtin::{self, MANAGED_BY, MANAGER, service_port, slice_port};
 use crate::context::{Context, Task, settle, started_queue};
@@ -29,7 +30,7 @@ const CHART_CONFIGS: Resource =
     Resource::fixed("helm.cattle.io/v1", "HelmChartConfig", "helmchartconfigs", true);
 /// Keeps load balancers away from the Service. The proxy has the nodes' ports itself.
 const BALANCER_CLASS: &str = "isopod.io/ingress";
-const PORTS: [(&str, u16); 2] = [("web", HTTP_PORT), ("websecure", HTTPS_PORT)];
+pub(super) const PORTS: [(&str, u16); 2] = [("web", HTTP_PORT), ("websecure", HTTPS_PORT)];
 /// The most endpoints that the API server takes in a slice.
 const NODES_MAX: usize = 1000;
 const DEFINITION_POLL: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
@@ -66,12 +67,7 @@ pub(crate) async fn publish_service(context: Arc<Context>) -> Result<()> {
 
     let queue = started_queue();
     let on_node = queue.clone();
-    context.informers.nodes().on_change(move |change| {
-        let label = |node: &NodeView| node.label(INGRESS_LABEL).map(str::to_owned);
-        if change.differs(Node::of) || change.differs(label) || change.differs(is_machine) {
-            on_node.add(());
-        }
-    });
+    on_proxy_node_change(&context, move || on_node.add(()));
     on_service_change(&context, &queue);
     context.services_synced().await;
 
@@ -147,18 +143,21 @@ fn slices(nodes: &[Arc<NodeView>]) -> [EndpointSlice; 2] {
     })
 }
 
-/// Returns a node's endpoint. Its hint keeps the node's pods local, so the proxy sees their addresses.
 fn endpoint(node: &NodeView, is_v6: bool) -> Option<Endpoint> {
     let mut addresses = node.addresses(NodeAddressType::InternalIp).into_iter();
     let address = addresses.find(|it| it.is_ipv6() == is_v6 && !it.is_loopback())?;
+    Some(node_endpoint(node, address))
+}
 
+/// Returns a node's endpoint. Its hint keeps the node's pods local, so the proxy sees their addresses.
+pub(super) fn node_endpoint(node: &NodeView, address: IpAddr) -> Endpoint {
     let own = ForNode { name: node.name().into(), ..ForNode::default() };
     let hints = EndpointHints { for_nodes: vec![own], ..EndpointHints::default() };
-    Some(Endpoint {
+    Endpoint {
         node_name: Some(node.name().into()),
         hints: Some(Box::new(hints)),
         ..builtin::endpoint(address)
-    })
+    }
 }
 
 /// Returns a node's entries in the status. Their mode keeps Service proxies from translating them.
@@ -168,7 +167,7 @@ fn entries(node: &NodeView) -> Vec<LoadBalancerIngress> {
         addresses = node.addresses(NodeAddressType::InternalIp);
     }
 
-    let entry = |address: &std::net::IpAddr| LoadBalancerIngress {
+    let entry = |address: &IpAddr| LoadBalancerIngress {
         ip: address.to_string(),
         ip_mode: Some("Proxy".into()),
         ..LoadBalancerIngress::default()

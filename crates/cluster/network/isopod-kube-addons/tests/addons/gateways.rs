@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
-use crate::fixture::{GATEWAY_API, NODE_IP, Node, eventually, on_node};
+use crate::fixture::{GATEWAY_API, Host, NODE_IP, Node, eventually, on_node};
 use crate::ingress::{curl, web_pod};
+use crate::policy::{connects, register, set_policy};
 
 /// Returns the types of the conditions that hold.
 fn holding(conditions: &Value) -> String {
@@ -14,6 +15,73 @@ fn holding(conditions: &Value) -> String {
 
 fn route_conditions(node: &Node) -> String {
     holding(&node.get("HTTPRoute", "shop")["status"]["parents"][0]["conditions"])
+}
+
+fn address(node: &Node, gateway: &str) -> String {
+    let status = &node.get("Gateway", gateway)["status"];
+    status["addresses"][0]["value"].as_str().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_colliding_gateway_is_served_only_inside_the_cluster() {
+    on_node(|node| {
+        let _pods = [2, 3].map(web_pod);
+        let client = Host::bare_pod(4);
+        let class = format!("/apis/{GATEWAY_API}/gatewayclasses/traefik");
+        eventually("the class", true, || node.read(&class).is_object());
+        for (name, endpoint) in [("external", "10.42.0.2"), ("internal", "10.42.0.3")] {
+            node.service(name, "type: ClusterIP");
+            node.set_endpoints(name, &[endpoint]);
+            node.apply(&format!(
+                "{{kind: Gateway, metadata: {{name: {name}}}, spec: {{gatewayClassName: traefik,
+                listeners: [{{name: web, port: 80, protocol: HTTP}}]}}}}"
+            ));
+            node.apply(&format!(
+                "{{kind: HTTPRoute, metadata: {{name: {name}}}, spec: {{parentRefs: [{{name: {name}}}],
+                hostnames: [{name}.test], rules: [{{backendRefs: [{{name: {name}, port: 80}}]}}]}}}}"
+            ));
+        }
+        eventually("the older Gateway", NODE_IP, || address(node, "external"));
+        eventually("the newer Gateway", true, || address(node, "internal").starts_with("10.43."));
+        node.expect_event("only inside the cluster, by the Service kube-system/isopod-gateway-0");
+
+        let private = address(node, "internal");
+        let ask = |host: &str| {
+            client.shell(&format!("curl -s -m 5 --noproxy '*' -H Host:{host} {private} || :"))
+        };
+        eventually("the private route", true, || ask("internal.test").starts_with("pod 3"));
+        assert!(ask("internal.test").contains("X-Forwarded-Port: 80\n"));
+        assert_eq!(ask("external.test"), "404 page not found");
+        eventually("the public route", true, || curl(node, "external.test").starts_with("pod 2"));
+        assert_eq!(curl(node, "internal.test"), "404 page not found");
+        assert_eq!(node.outside.connect(&format!("{NODE_IP}:300")), "refused");
+
+        // A node may list the Service's address only in the Gateway that has that Service.
+        let mut forged = node.get("Gateway", "external");
+        forged["status"]["addresses"][0]["value"] = private.as_str().into();
+        let refusal = node.update_status_as_node(&forged).unwrap_err();
+        assert!(refusal.contains("add only that node's addresses"), "{refusal}");
+
+        node.apply("{kind: ServiceAccount, metadata: {name: default}}");
+        register(node, 4, "client", true);
+        let socket = format!("{private}:80");
+        set_policy(node, "client", "policyTypes: [Egress]");
+        eventually("an isolated client", false, || connects(&client, &socket));
+        set_policy(node, "client", "policyTypes: [Egress], egress: [{ports: [{port: web}]}]");
+        eventually("a client with a rule", true, || connects(&client, &socket));
+        assert!(!connects(&client, &format!("{private}:443")));
+
+        // Neither the end of the older Gateway nor a restart makes the other one public.
+        node.delete("Gateway", "external");
+        node.restart();
+        eventually("the restart", true, || ask("internal.test").starts_with("pod 3"));
+        assert_eq!(node.outside.connect(&format!("{NODE_IP}:80")), "refused");
+
+        node.delete("Gateway", "internal");
+        let service = "/api/v1/namespaces/kube-system/services/isopod-gateway-0";
+        eventually("the Service", false, || node.read(service).is_object());
+        eventually("the port", false, || connects(&client, "10.42.0.1:300"));
+    });
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::dns::query;
 use crate::fixture::{Host, NODE, Node, eventually, on_node};
 use crate::ingress::{curl, ingress, rule, web_pod};
 
-fn register(node: &Node, number: u8, app: &str, has_address: bool) {
+pub(crate) fn register(node: &Node, number: u8, app: &str, has_address: bool) {
     let addresses = format!(
         "podIP: 10.42.0.{number}, podIPs: [{{ip: 10.42.0.{number}}}, {{ip: 'fd42::{number}'}}]"
     );
@@ -15,7 +15,7 @@ fn register(node: &Node, number: u8, app: &str, has_address: bool) {
     ));
 }
 
-fn set_policy(node: &Node, app: &str, rules: &str) {
+pub(crate) fn set_policy(node: &Node, app: &str, rules: &str) {
     node.apply(&format!(
         "{{kind: NetworkPolicy, metadata: {{name: {app}}}, spec: {{podSelector: {{matchLabels: {{app: {app}}}}}, {rules}}}}}"
     ));
@@ -153,7 +153,7 @@ fn the_ingress_controller_is_traefiks_pod() {
     });
 }
 
-fn connects(host: &Host, address: &str) -> bool {
+pub(crate) fn connects(host: &Host, address: &str) -> bool {
     let patience = std::time::Duration::from_millis(500);
     host.enter(|| std::net::TcpStream::connect_timeout(&address.parse().unwrap(), patience).is_ok())
 }

@@ -27,6 +27,8 @@ pub(super) struct GatewayVerdict {
     /// The objection to the Gateway as a whole. No listener is then served.
     pub(super) refusal: Option<Objection>,
     pub(super) listeners: Vec<ListenerVerdict>,
+    /// Whether it has an address inside the cluster, and not the nodes'.
+    pub(super) is_private: bool,
 }
 
 #[derive(Debug)]
@@ -65,7 +67,12 @@ impl GatewayVerdict {
         let refusal = class_refusal.or_else(|| check_gateway(&gateway.spec).err());
         let listeners = gateway.spec.listeners.iter();
         let listeners = listeners.map(|it| ListenerVerdict::new(it, gateway, objects, cluster));
-        Self { gateway: Arc::clone(gateway), refusal, listeners: listeners.collect() }
+        Self {
+            gateway: Arc::clone(gateway),
+            refusal,
+            listeners: listeners.collect(),
+            is_private: objects.private.contains(&gateway.key()),
+        }
     }
 
     /// Returns the listeners that take requests.
@@ -141,7 +148,7 @@ impl ListenerVerdict {
     }
 }
 
-fn check_gateway(spec: &GatewaySpec) -> Result<(), Objection> {
+pub(super) fn check_gateway(spec: &GatewaySpec) -> Result<(), Objection> {
     let GatewaySpec {
         gateway_class_name: _,
         listeners: _,
@@ -152,7 +159,7 @@ fn check_gateway(spec: &GatewaySpec) -> Result<(), Objection> {
         tls,
         other,
     } = spec;
-    // The labels are for objects that a controller creates, and this one creates none.
+    // The labels are for the objects that a controller creates in the Gateway's namespace.
     let Infrastructure { labels: _, annotations, parameters_ref, other: more } = infrastructure;
     // Each HTTPS listener reports `frontend`.
     let GatewayTls { frontend: _, backend, other: more_tls } = tls;
@@ -160,7 +167,7 @@ fn check_gateway(spec: &GatewaySpec) -> Result<(), Objection> {
 
     // Either may be meant to keep a Gateway off the public addresses.
     if addresses.iter().any(|address| !address.value.is_empty()) {
-        let message = "spec.addresses is not supported: a Gateway has the serving nodes' addresses";
+        let message = "spec.addresses is not supported: the cluster assigns a Gateway's addresses";
         return Err(Objection::new("UnsupportedAddress", message));
     }
     if !annotations.is_empty() {
@@ -178,17 +185,11 @@ fn check_gateway(spec: &GatewaySpec) -> Result<(), Objection> {
     known.map_err(|objection| objection.with_reason("Invalid"))
 }
 
-fn check_listener(
-    spec: &Listener,
-    shared: &GatewayTls,
-    objects: &Objects,
-) -> Result<(), Objection> {
-    let Listener { name: _, hostname: _, port, protocol, tls, allowed_routes, other } = spec;
-    let AllowedRoutes { namespaces, kinds: _, other: more } = allowed_routes;
-
-    let (ports, closure) = match protocol.as_str() {
-        "HTTP" => (HTTP_PORTS, &objects.http_closure),
-        "HTTPS" => (HTTPS_PORTS, &objects.https_closure),
+/// Fails unless the proxy has a listener's protocol and port.
+pub(super) fn check_port(Listener { port, protocol, .. }: &Listener) -> Result<(), Objection> {
+    let ports = match protocol.as_str() {
+        "HTTP" => HTTP_PORTS,
+        "HTTPS" => HTTPS_PORTS,
         _ => {
             let objection = Objection::unsupported(format!("The protocol {protocol}"));
             return Err(objection.with_reason("UnsupportedProtocol"));
@@ -198,6 +199,19 @@ fn check_listener(
         let message = format!("{protocol} is served only on port {}", ports[0]);
         return Err(Objection::new("PortUnavailable", message));
     }
+    Ok(())
+}
+
+fn check_listener(
+    spec: &Listener,
+    shared: &GatewayTls,
+    objects: &Objects,
+) -> Result<(), Objection> {
+    let Listener { name: _, hostname: _, port: _, protocol, tls, allowed_routes, other } = spec;
+    let AllowedRoutes { namespaces, kinds: _, other: more } = allowed_routes;
+
+    check_port(spec)?;
+    let closure = if protocol == "HTTP" { &objects.http_closure } else { &objects.https_closure };
     if let Some(closure) = closure {
         return Err(Objection::new("PortUnavailable", closure));
     }

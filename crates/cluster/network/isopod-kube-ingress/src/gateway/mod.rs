@@ -1,8 +1,10 @@
 //! The Gateway API: from GatewayClasses, Gateways, HTTPRoutes and ReferenceGrants to the proxy's
 //! routes and the objects' status. It does no IO.
 //!
-//! All Gateways share the proxy's two ports, so their routes are merged, as Ingresses are.
+//! Gateways whose listeners are distinct share the proxy's two ports, so their routes are merged, as
+//! Ingresses are. Each other Gateway gets a configuration for a proxy of its own.
 
+mod addresses;
 mod attachment;
 mod filters;
 mod grants;
@@ -22,6 +24,7 @@ use std::sync::Arc;
 use isopod_kube_types::{Condition, Key, Map, Meta};
 use isopod_proxy::{Config, PathMatch, Route, Router};
 
+pub use self::addresses::private_gateways;
 use self::attachment::Site;
 use self::listeners::GatewayVerdict;
 use self::matches::Precedence;
@@ -42,6 +45,8 @@ pub struct Objects {
     pub classes: Vec<Arc<GatewayClass>>,
     /// The Gateways.
     pub gateways: Vec<Arc<Gateway>>,
+    /// The keys of the [`private_gateways`].
+    pub private: BTreeSet<Key>,
     /// The HTTPRoutes.
     pub routes: Vec<Arc<HttpRoute>>,
     /// The ReferenceGrants.
@@ -60,8 +65,8 @@ pub struct Plan {
     controller: String,
     gateways: BTreeMap<Key, GatewayVerdict>,
     routes: BTreeMap<Key, RouteVerdict>,
-    /// The proxy's routes, best first.
-    table: Vec<(Precedence, Route)>,
+    /// The routes of each proxy, best first.
+    tables: BTreeMap<Frontend, Vec<(Precedence, Route)>>,
     /// The problems that no condition reports: the HTTPRoute, and an Event's reason and message.
     pub warnings: BTreeSet<(Key, &'static str, String)>,
 }
@@ -73,12 +78,28 @@ struct RouteVerdict {
     parents: Vec<(ParentReference, Vec<Condition>)>,
 }
 
+/// The addresses at which a proxy takes requests.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Frontend {
+    Nodes,
+    /// The address of this private Gateway.
+    Private(Key),
+}
+
+impl Frontend {
+    fn of(verdict: &GatewayVerdict) -> Self {
+        if verdict.is_private { Self::Private(verdict.gateway.key()) } else { Self::Nodes }
+    }
+}
+
 /// The ports on which a route has a site.
 #[derive(Default)]
 struct Schemes {
     has_http: bool,
     has_https: bool,
 }
+
+type Sites = BTreeMap<(Frontend, Site), Schemes>;
 
 /// Returns the name of an HTTPRoute in the proxy's logs and metrics. No Ingress can have it.
 pub fn route_name(route: &HttpRoute) -> String {
@@ -111,14 +132,26 @@ impl Plan {
         for route in routes {
             plan.add_route(route, objects, cluster);
         }
-        plan.table.sort_by_key(|(precedence, _)| Reverse(*precedence));
+        for table in plan.tables.values_mut() {
+            table.sort_by_key(|(precedence, _)| Reverse(*precedence));
+        }
         plan
     }
 
-    /// Returns the Gateways that have a listener which takes requests.
+    /// Returns the Gateways that have a listener which takes requests at the nodes' addresses.
     pub fn served_gateways(&self) -> impl Iterator<Item = &Arc<Gateway>> {
-        let served = self.gateways.values().filter(|verdict| verdict.served().next().is_some());
-        served.map(|verdict| &verdict.gateway)
+        self.served().filter(|verdict| !verdict.is_private).map(|verdict| &verdict.gateway)
+    }
+
+    /// Returns each private Gateway that takes requests, with the configuration of its proxy.
+    pub fn private_configs(&self) -> Vec<(&Gateway, Config)> {
+        let mut configs = Vec::new();
+        for verdict in self.served().filter(|verdict| verdict.is_private) {
+            let mut config = Config::default();
+            self.fill(&Frontend::of(verdict), &mut config);
+            configs.push((&*verdict.gateway, config));
+        }
+        configs
     }
 
     /// Returns the HTTPRoutes that name one of our Gateways.
@@ -127,11 +160,21 @@ impl Plan {
         own.map(|verdict| &verdict.route)
     }
 
-    /// Adds the routes and certificates to a configuration, whose own ones win a tie.
+    /// Adds the routes and certificates for the nodes' addresses to a configuration, whose own ones
+    /// win a tie.
     pub fn add_to(&self, config: &mut Config) {
-        config.routes.extend(self.table.iter().map(|(_, route)| route.clone()));
+        self.fill(&Frontend::Nodes, config);
+    }
 
-        let mut gateways = Vec::from_iter(self.gateways.values());
+    fn served(&self) -> impl Iterator<Item = &GatewayVerdict> {
+        self.gateways.values().filter(|verdict| verdict.served().next().is_some())
+    }
+
+    fn fill(&self, frontend: &Frontend, config: &mut Config) {
+        let table = self.tables.get(frontend).into_iter().flatten();
+        config.routes.extend(table.map(|(_, route)| route.clone()));
+
+        let mut gateways = Vec::from_iter(self.served().filter(|it| Frontend::of(it) == *frontend));
         gateways.sort_by_key(|verdict| verdict.gateway.created());
         let listeners = gateways.into_iter().flat_map(GatewayVerdict::served);
         config.certificates.extend(listeners.flat_map(|listener| listener.certificates.clone()));
@@ -166,8 +209,8 @@ impl Plan {
         route: &HttpRoute,
         listeners: &BTreeSet<(Key, usize)>,
         is_accepted: bool,
-    ) -> BTreeMap<Site, Schemes> {
-        let mut sites = BTreeMap::<Site, Schemes>::new();
+    ) -> Sites {
+        let mut sites = Sites::new();
         for (key, position) in listeners {
             let gateway =
                 self.gateways.get_mut(key).expect("a route attaches only to our Gateways");
@@ -178,7 +221,7 @@ impl Plan {
                 continue;
             }
             for site in attachment::sites(route, listener, gateway) {
-                let schemes = sites.entry(site).or_default();
+                let schemes = sites.entry((Frontend::of(gateway), site)).or_default();
                 schemes.has_http |= !listener.is_tls();
                 schemes.has_https |= listener.is_tls();
             }
@@ -186,8 +229,8 @@ impl Plan {
         sites
     }
 
-    fn add_sites(&mut self, route: &HttpRoute, sites: &BTreeMap<Site, Schemes>, rules: Rules) {
-        for (Site { host, except_hosts }, schemes) in sites {
+    fn add_sites(&mut self, route: &HttpRoute, sites: &Sites, rules: Rules) {
+        for ((frontend, Site { host, except_hosts }), schemes) in sites {
             for (precedence, blank) in &rules.routes {
                 let mut own = blank.clone();
                 own.host = host.to_ascii_lowercase();
@@ -203,7 +246,7 @@ impl Plan {
                 let selector = own.selector.get_or_insert_default();
                 selector.spans_labels = host.starts_with('*');
                 selector.except_hosts.clone_from(except_hosts);
-                self.table.push((*precedence, own));
+                self.tables.entry(frontend.clone()).or_default().push((*precedence, own));
             }
         }
         if !sites.is_empty() {

@@ -14,6 +14,10 @@ use super::types::{
 };
 use super::verdict::{ACCEPTED, Objection, PROGRAMMED, RESOLVED_REFS, condition};
 
+const PRIVATE: &str = "Served only inside the cluster, since a listener has had the port and hostname \
+    of an older Gateway's. For the nodes' addresses, give each listener a hostname of its own, and \
+    then delete the Service in kube-system that has this Gateway's address";
+
 impl Plan {
     /// Returns a GatewayClass with its new status.
     pub fn class_status(&self, class: &GatewayClass, now: Time) -> Option<GatewayClass> {
@@ -31,9 +35,12 @@ impl Plan {
     pub fn gateway_status(&self, gateway: &Gateway, now: Time) -> Option<Gateway> {
         let verdict =
             self.gateways.get(&gateway.key()).filter(|it| is_current(&it.gateway, gateway))?;
-        let pending = gateway.status.addresses.is_empty().then(|| {
-            Objection::new("AddressNotAssigned", "No node listens on ports 80 and 443 yet")
-        });
+        let unassigned = match verdict.is_private {
+            true => "No node serves the Gateway's own address yet. Its Events may say why",
+            false => "No node listens on ports 80 and 443 yet",
+        };
+        let pending = gateway.status.addresses.is_empty();
+        let pending = pending.then(|| Objection::new("AddressNotAssigned", unassigned));
 
         let mut updated = gateway.clone();
         let conditions = gateway_conditions(verdict, pending.as_ref());
@@ -109,7 +116,11 @@ fn gateway_conditions(verdict: &GatewayVerdict, pending: Option<&Objection>) -> 
         .next()
         .is_none()
         .then(|| Objection::new("Invalid", "No listener is served"));
-    vec![accepted, condition(PROGRAMMED, invalid.as_ref().or(pending))]
+    let mut programmed = condition(PROGRAMMED, invalid.as_ref().or(pending));
+    if verdict.is_private && programmed.is_true() {
+        programmed.message = PRIVATE.into();
+    }
+    vec![accepted, programmed]
 }
 
 fn listener_conditions(

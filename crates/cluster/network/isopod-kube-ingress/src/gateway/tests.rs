@@ -13,7 +13,7 @@ use isopod_kube_types::{Conditions, Json, Key, Meta, Time};
 use isopod_proxy::{Config, Middleware, RequestView, Route, Router};
 use serde_json::{Value, json};
 
-use super::{GatewayAddress, Objects, Plan};
+use super::{GatewayAddress, Objects, Plan, private_gateways};
 use crate::{Cluster, Reach};
 
 const WEB: &str = "{name: web, port: 80, protocol: HTTP}";
@@ -378,6 +378,53 @@ fn a_request_belongs_to_the_most_specific_listener_alone() {
             foo.bar.com/ => 404
             a.x.bar.com/ => 404",
         );
+}
+
+#[test]
+fn a_gateway_whose_listener_collides_with_an_older_ones_is_private() {
+    let named = "{name: a, port: 80, protocol: HTTP, hostname: a.test}";
+    let alias = "{name: a, port: 8000, protocol: HTTP}";
+    let unserved = "{name: a, port: 81, protocol: HTTP}";
+    let both = &*format!("{WEB}, {named}");
+    // The Gateways are called 0, 1 and so on, by age.
+    for (listeners, with_service, expected) in [
+        (&[WEB, named, &https("")][..], "", ""),
+        (&[WEB, WEB, alias], "", "1 2"),
+        (&[unserved, unserved, WEB], "", ""),
+        (&[WEB, both, named], "", "1"),
+        (&[WEB, WEB], "0", "0"),
+    ] {
+        let gateway = |(age, listeners): (usize, _)| {
+            object(&age.to_string(), &format!("listeners: [{listeners}]"))
+        };
+        let gateways = Vec::from_iter(listeners.iter().enumerate().rev().map(gateway));
+        let private = private_gateways(&gateways, |gateway| gateway.name() == with_service);
+        let names = Vec::from_iter(private.iter().map(|gateway| gateway.name()));
+        assert_eq!(names.join(" "), expected, "{listeners:?}");
+    }
+}
+
+#[test]
+fn a_private_gateway_has_only_its_own_routes_and_keys() {
+    let shared = rules(&[("{path: {value: /shared}}", "v1")]);
+    let mut world = World::new(WEB)
+        .route("a", &format!("parentRefs: [{{name: edge}}, {{name: inner}}], {shared}"))
+        .route("b", &all_to("v2"))
+        .route("c", &format!("parentRefs: [{{name: inner}}], hostnames: [c], {}", all_to("v3")));
+    let listeners = format!("{WEB}, {}", https("certificateRefs: [{name: tls}]"));
+    let spec = format!("gatewayClassName: own, listeners: [{listeners}]");
+    world.0.gateways.push(object("inner", &spec));
+    world.0.private.insert(Key::new("infra", "inner"));
+
+    world.check("a/shared => v1\nc/ => v2\nhttps:c/ => 404");
+    assert!(world.config().certificates.is_empty());
+
+    let plan = world.plan();
+    let [(gateway, config)] = &plan.private_configs()[..] else { panic!("one is private") };
+    let router = Router::new(&config.routes);
+    let outcomes = ["a/shared", "a/", "https:c/"].map(|it| outcome(&router, &config.routes, it));
+    assert_eq!(outcomes, ["v1", "404", "v3"]);
+    assert_eq!((gateway.name(), config.certificates.len()), ("inner", 1));
 }
 
 #[test]

@@ -49,6 +49,8 @@ pub struct Snapshot {
     pub dns: Vec<IpAddr>,
     /// The addresses from which other nodes' Ingress controllers connect.
     pub proxies: Vec<IpAddr>,
+    /// The controller's further ports for HTTP and for HTTPS, a pair for each private Gateway.
+    pub gateway_ports: Vec<[u16; 2]>,
 }
 
 /// Ingress or egress.

@@ -164,8 +164,9 @@ impl Plan {
         self.layout.add_rule(CHAIN, Rule::new().known_connection().accept());
         self.layout.add_rule(CHAIN, Rule::new().interface(Source, "lo").accept());
 
+        let ports = node_ports(index.cluster, |_| true);
         for v6 in [false, true] {
-            let all = isolated.iter().flat_map(|&pod| PORTS.map(|(port, ..)| (pod, port)));
+            let all = isolated.iter().flat_map(|&pod| ports.iter().map(move |&port| (pod, port)));
             let denied = all.filter(|client| !clients.of_this_node.contains(client));
             let rule = self.match_clients(("proxy-denied", v6), denied);
             self.layout.add_rule(CHAIN, rule.counter().drop());
@@ -173,7 +174,7 @@ impl Plan {
             let source = Field::Address(Source, v6);
             let known = format!("local-pods{}", suffix(v6));
             for cidr in starting_on.iter().flat_map(|node| node.pod_cidrs_of(v6)) {
-                for (port, ..) in PORTS {
+                for &port in &ports {
                     let rule = to_port(Rule::new().family(v6), port).in_subnet(Source, cidr);
                     self.layout.add_rule(CHAIN, rule.outside_set(&[source, source], &known).drop());
                 }
@@ -206,7 +207,7 @@ impl Plan {
                 }
             }
         }
-        for (port, ..) in PORTS.into_iter().filter(|_| !policies.is_empty()) {
+        for port in node_ports(index.cluster, |_| !policies.is_empty()) {
             self.layout.add_rule(CHAIN, to_port(Rule::new(), port).counter().drop());
         }
     }
@@ -247,8 +248,15 @@ fn isolating<'a>(
 fn allowed_ports(index: &Index<'_>, rule: &PolicyRule) -> Vec<u16> {
     let ports = select::ports(rule, &[&index.proxy_pod]);
     let allows = |number| ports.iter().any(|port| port.matches(PLACEHOLDER, TCP, number));
-    let allowed = PORTS.into_iter().filter(|&(outer, _, inner)| allows(outer) || allows(inner));
-    allowed.map(|(outer, ..)| outer).collect()
+    node_ports(index.cluster, |(outer, _, inner)| allows(outer) || allows(inner))
+}
+
+/// Returns the node's ports that stand for some of [`PORTS`], with those of private Gateways.
+fn node_ports(cluster: &Snapshot, is_chosen: impl Fn((u16, &str, u16)) -> bool) -> Vec<u16> {
+    let public = PORTS.map(|(outer, ..)| outer);
+    let pairs = std::iter::once(public).chain(cluster.gateway_ports.iter().copied());
+    let all = pairs.flat_map(|pair| pair.into_iter().zip(PORTS));
+    all.filter(|&(_, role)| is_chosen(role)).map(|(port, _)| port).collect()
 }
 
 /// Returns the controller's addresses, first those from which it connects to pods.

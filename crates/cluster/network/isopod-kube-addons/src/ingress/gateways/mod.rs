@@ -3,6 +3,8 @@
 
 mod caches;
 mod definitions;
+mod private;
+mod slots;
 mod status;
 
 use std::sync::Arc;
@@ -17,6 +19,9 @@ use tokio::sync::watch;
 use self::caches::AttachmentCaches;
 pub(crate) use self::caches::GatewayCaches;
 pub(crate) use self::definitions::install;
+pub(super) use self::private::PrivateProxies;
+use self::slots::Slot;
+pub(crate) use self::slots::{private_ports, publish as publish_services};
 use self::status::Served;
 use super::chart_config::Settings;
 use super::serves_here;
@@ -41,11 +46,12 @@ pub(crate) fn has_gateways(context: &Context) -> bool {
     context.informers.gateway_api.get().is_some_and(|caches| !caches.own_gateways().is_empty())
 }
 
-/// Calls `changed` when the answer of [`has_gateways`] may have changed.
+/// Calls `changed` when the answer of [`has_gateways`] or of [`private_ports`] may have changed.
 pub(crate) async fn on_gateway_change(
     context: &Arc<Context>,
     changed: impl Fn() + Clone + Send + 'static,
 ) {
+    slots::on_change(context, changed.clone());
     caches::when_defined(context, |caches| caches.on_spec_change(changed)).await;
 }
 
@@ -53,6 +59,8 @@ impl Gateways {
     /// Adds to `queue` at each change that matters.
     pub(super) async fn start(context: &Arc<Context>, queue: &WorkQueue<()>) -> Self {
         let status_queue = WorkQueue::new();
+        let on_slot = queue.clone();
+        slots::on_change(context, move || on_slot.add(()));
         let on_spec = queue.clone();
         let on_status = status_queue.clone();
         caches::when_defined(context, move |caches| {
@@ -80,11 +88,14 @@ impl Gateways {
         let Some(caches) = caches.filter(|_| serves_here(&self.context)) else {
             return Objects::default();
         };
+        let gateways = caches.own_gateways();
         let [http_closure, https_closure] = settings.gateway_closures();
+        let private = slots::private(&gateways, &Slot::all(&self.context));
         let mut objects = Objects {
             controller: GATEWAY_CONTROLLER.into(),
             classes: caches.classes.list(),
-            gateways: caches.own_gateways(),
+            private: private.iter().map(|gateway| gateway.key()).collect(),
+            gateways,
             http_closure,
             https_closure,
             ..Objects::default()
@@ -133,8 +144,9 @@ impl Gateways {
     }
 
     /// Has the status written for the current plan.
-    pub(super) fn publish(&self, is_listening: bool) {
-        self.served.send_replace(Some(Served { plan: Arc::clone(&self.plan), is_listening }));
+    pub(super) fn publish(&self, is_listening: bool, private: &PrivateProxies) {
+        let plan = Arc::clone(&self.plan);
+        self.served.send_replace(Some(Served { plan, is_listening, private: private.listening() }));
         self.status_queue.add(());
     }
 }

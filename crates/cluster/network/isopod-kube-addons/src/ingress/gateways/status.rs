@@ -14,6 +14,7 @@ use isopod_kube_types::{Kind, Meta, Time};
 use tokio::sync::watch;
 
 use super::caches::{CLASSES, GATEWAYS, GatewayCaches, ROUTES};
+use super::slots::{self, Slot};
 use crate::context::{Context, settle};
 use crate::error::Result;
 use crate::informers::Informers;
@@ -25,6 +26,8 @@ use crate::status::{self, Published};
 pub(super) struct Served {
     pub(super) plan: Arc<Plan>,
     pub(super) is_listening: bool,
+    /// The UIDs of the private Gateways that it takes requests for.
+    pub(super) private: Vec<String>,
 }
 
 /// Writes the status at each turn of the queue, once a plan is served.
@@ -45,9 +48,18 @@ pub(super) async fn keep(
 }
 
 async fn write_all(context: &Context, caches: &GatewayCaches, served: &Served) -> Result<()> {
-    let Served { plan, is_listening } = served;
+    let Served { plan, is_listening, private: listening } = served;
+    let gateways = caches.own_gateways();
+    let slots = Slot::all(context);
+    let private = slots::private(&gateways, &slots);
     let mut result = Ok(());
-    for gateway in caches.own_gateways() {
+    for gateway in gateways {
+        if private.contains(&gateway) {
+            let is_served = listening.iter().any(|uid| uid == gateway.uid());
+            let slot = Slot::of(&slots, &gateway);
+            result = result.and(publish_private(context, &gateway, slot, is_served).await);
+            continue;
+        }
         let is_served = *is_listening && plan.served_gateways().any(|it| it.uid() == gateway.uid());
         let addresses = if is_served { context.public_addresses() } else { Vec::new() };
         result = result.and(status::publish(context, &*gateway, &addresses).await);
@@ -71,6 +83,25 @@ async fn write_all(context: &Context, caches: &GatewayCaches, served: &Served) -
         result = result.and(write(context, &ROUTES, &attachments.routes, route).await);
     }
     result
+}
+
+/// Lists a private Gateway's address once a node serves it, and withdraws any other.
+async fn publish_private(
+    context: &Context,
+    gateway: &Gateway,
+    slot: Option<&Slot>,
+    is_served: bool,
+) -> Result<()> {
+    let listed = gateway.listed();
+    let address = slot.and_then(Slot::cluster_ip).map(|address| address.to_string());
+    let addresses = Vec::from_iter(address.filter(|it| is_served || listed.contains(&it.as_str())));
+    if addresses == listed {
+        return Ok(());
+    }
+
+    let mut updated = gateway.clone();
+    updated.set_listed(addresses);
+    status::write(context, &GATEWAYS, Gateway::informer(&context.informers), &updated).await
 }
 
 /// Returns the node that writes the conditions. One whose address a Gateway lists is preferred, since
