@@ -34,6 +34,7 @@ pub struct StaticScope<'a> {
     module: &'a Module,
     input: &'a dyn Fn(&Variable) -> Result<Option<Value>>,
     workspace: &'a str,
+    functions: Functions,
     depth: Cell<usize>,
 }
 
@@ -44,7 +45,13 @@ impl<'a> StaticScope<'a> {
         workspace: &'a str,
         input: &'a dyn Fn(&Variable) -> Result<Option<Value>>,
     ) -> Self {
-        Self { module, input, workspace, depth: Cell::new(0) }
+        Self { module, input, workspace, functions: Functions::default(), depth: Cell::new(0) }
+    }
+
+    /// Lets functions read only the files of a downloaded package, if the module is in one.
+    pub(crate) fn within(mut self, package: Option<PathBuf>) -> Self {
+        self.functions.file_root = package;
+        self
     }
 
     fn lookup(&self, traversal: &Traversal) -> Result<Value> {
@@ -111,7 +118,7 @@ impl Scope for StaticScope<'_> {
     }
 
     fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError> {
-        Functions::default().call(name, arguments)
+        self.functions.call(name, arguments)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The tree of modules, and the providers that it needs.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use isopod_infra_language::{Expr, Result, Scope, Source, evaluate, evaluate_as, suggest};
@@ -44,6 +45,14 @@ pub trait Loader {
     /// Returns the directory of a called module.
     fn locate(&self, request: &ModuleRequest<'_>) -> Result<String>;
 
+    /// Returns the downloaded package that holds a directory.
+    ///
+    /// A loader that downloads must answer. Otherwise a module could put any file into the address of
+    /// another, and so send it to a server during `init` (GHSA-9jm2-7fph-28cr).
+    fn package_of(&self, _directory: &str) -> Option<PathBuf> {
+        None
+    }
+
     /// Returns the configuration files of a directory.
     fn read(&self, directory: &str) -> Result<Vec<Arc<Source>>> {
         crate::read_directory(directory)
@@ -76,7 +85,8 @@ impl Config {
         workspace: &str,
         input: &dyn Fn(&Variable) -> Result<Option<Value>>,
     ) -> Result<Self, Diagnostics> {
-        Self { module: root, ..Self::default() }.with_children(loader, workspace, input, false)
+        Self { module: root, ..Self::default() }
+            .with_children(loader, workspace, input, false, None)
     }
 
     fn with_children(
@@ -85,8 +95,11 @@ impl Config {
         workspace: &str,
         input: &dyn Fn(&Variable) -> Result<Option<Value>>,
         repeated: bool,
+        callers_package: Option<&Path>,
     ) -> Result<Self, Diagnostics> {
-        let scope = StaticScope::new(&self.module, workspace, input);
+        let package = loader.package_of(&self.module.directory);
+        let package = package.or_else(|| callers_package.map(Path::to_owned));
+        let scope = StaticScope::new(&self.module, workspace, input).within(package.clone());
         let mut errors = check_instance_keys(&self.module);
         for (name, call) in &self.module.calls {
             let repeated = repeated
@@ -103,7 +116,7 @@ impl Config {
                         argument(variable)?;
                     }
                 }
-                child.with_children(loader, workspace, &argument, repeated)
+                child.with_children(loader, workspace, &argument, repeated, package.as_deref())
             });
             match child {
                 Ok(child) => drop(self.children.insert(name.clone(), child)),

@@ -128,7 +128,7 @@ impl<'a> Walk<'a> {
             functions: Functions {
                 planning: matches!(phase, Phase::Validate | Phase::Plan),
                 plan_timestamp,
-                template_depth: 0,
+                ..Functions::default()
             },
             selected: vec![true; graph.nodes.len()],
             whole: vec![true; graph.nodes.len()],

@@ -1,6 +1,7 @@
 //! Paths, files and templates.
 
 use std::io::ErrorKind;
+use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use isopod_base::hex;
@@ -53,7 +54,7 @@ pub(crate) const TABLE: &[Entry] = &[
         Strict,
         |c| Ok(hex::encode(Sha512::digest(read(c)?)).into()),
     ),
-    ("fileexists(path string) bool", Strict, |c| match std::fs::metadata(expand(c.text(0))?) {
+    ("fileexists(path string) bool", Strict, |c| match std::fs::metadata(file_path(c)?) {
         Ok(metadata) if metadata.is_file() => Ok(true.into()),
         Ok(_) => Err(bad(0, format!("{} is not a regular file", quote(c.text(0))))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false.into()),
@@ -77,8 +78,32 @@ fn expand(path: &str) -> Outcome<String> {
     }
 }
 
+/// Returns the file that the first argument names.
+fn file_path(call: &Call<'_>) -> Outcome<String> {
+    confined(call, expand(call.text(0))?)
+}
+
+/// Fails if a path leads out of [`Functions::file_root`], whether or not a file exists there.
+fn confined(call: &Call<'_>, path: String) -> Outcome<String> {
+    let Some(root) = &call.functions.file_root else { return Ok(path) };
+    let path = clean(&path);
+    let absolute = std::path::absolute(&path)?;
+    let existing = absolute.ancestors().find(|it| it.symlink_metadata().is_ok());
+    let real = existing.map(Path::canonicalize).and_then(Result::ok);
+
+    let real_root = root.canonicalize()?;
+    if real.is_some_and(|real| real.starts_with(real_root)) {
+        return Ok(path);
+    }
+    let root = root.display();
+    Err(bad(
+        0,
+        format!("before the plan, a downloaded module may read only its own files, in {root}"),
+    ))
+}
+
 fn read(call: &Call<'_>) -> Outcome<Vec<u8>> {
-    std::fs::read(expand(call.text(0))?).map_err(|error| match error.kind() {
+    std::fs::read(file_path(call)?).map_err(|error| match error.kind() {
         ErrorKind::NotFound => bad(
             0,
             format!(
@@ -112,8 +137,9 @@ fn file_set(call: &Call<'_>) -> Outcome {
         pattern[prefix.len()..].matches('/').count()
     };
     let mut found = Vec::new();
-    let root = clean(call.text(0));
+    let root = confined(call, clean(call.text(0)))?;
     collect(&root, prefix, depth, &glob(&pattern)?, &mut found);
+    found.retain(|name| confined(call, format!("{root}/{name}")).is_ok());
 
     let names = found.iter().map(|name| relative_to(&root, name).into());
     Ok(Value::set(&Type::String, names.collect()))

@@ -37,6 +37,8 @@ pub struct Functions {
     pub plan_timestamp: Option<String>,
     /// The number of templates being rendered around this call.
     pub template_depth: usize,
+    /// The directory outside of which no file may be read, if there is one.
+    pub file_root: Option<std::path::PathBuf>,
 }
 
 /// The work that the dispatcher does for a function.

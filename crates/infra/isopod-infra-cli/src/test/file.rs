@@ -3,10 +3,10 @@
 use isopod_infra_config::{Condition, ProviderBlock, ProviderRef, conditions};
 use isopod_infra_functions::Functions;
 use isopod_infra_language::{
-    Block, Body, CallError, Constants, Expr, Result, Scope, Span, Traversal, evaluate, evaluate_as,
-    is_identifier, parse_file,
+    Block, Body, CallError, Constants, Expr, ExprKind, Result, Scope, Span, Traversal, evaluate,
+    evaluate_as, is_identifier, parse_file,
 };
-use isopod_infra_model::{Mode, PlanMode, PlanOptions, Target};
+use isopod_infra_model::{Key, Mode, PlanMode, PlanOptions, Target};
 use isopod_infra_values::{Name, Type, Value};
 
 use super::helper_modules::HelperModule;
@@ -206,30 +206,69 @@ fn overrides(body: &mut Body, kinds: &[(&str, usize)]) -> Result<Overrides> {
     let blocks = kinds.iter().flat_map(|(kind, _)| body.take_blocks(kind));
 
     let decode = |Block { kind, span, mut body, .. }| {
-        let target = body.take("target").and_then(|expr| expr.as_traversal()).ok_or_else(|| {
-            span.error(
-                "Missing required argument",
-                "The argument \"target\" must be the address of a resource or module.",
-            )
-        })?;
+        let target =
+            body.take("target").and_then(|expr| override_target(&expr)).ok_or_else(|| {
+                span.error(
+                    "Missing required argument",
+                    "The argument \"target\" must be the address of a resource or module.",
+                )
+            })?;
         let argument = if &*kind == "override_module" { "outputs" } else { "values" };
         let values = take_object(&mut body, argument)?;
         body.finish()?;
 
-        let target = Target::from_traversal(&target)?;
         if &*kind == "override_module" && target.resource.is_some() {
             let detail = "Use override_resource or override_data for a resource.";
             return Err(span.error("Module address expected", detail));
         }
-        // A mistyped key would match nothing, and the test would create the real object.
-        let module_keys = target.module.0.iter().map(|(_, key)| key);
-        if module_keys.chain(target.resource.iter().map(|(_, key)| key)).any(|key| !key.is_none()) {
-            let detail = "An override counts for all instances. Remove the key.";
-            return Err(span.error("Resource instance address with keys is not allowed", detail));
+        if &*kind == "override_module" && target != target.without_keys() {
+            let detail = "A module's override counts for all instances. Remove the key.";
+            return Err(span.error("Module instance address with keys is not allowed", detail));
         }
         Ok((target, values))
     };
     blocks.map(decode).collect()
+}
+
+/// Reads an address in which `[*]`, like no key, stands for all instances.
+fn override_target(expr: &Expr) -> Option<Target> {
+    let mut parts = Vec::new();
+    push_address_parts(&expr.as_native(), &mut parts)?;
+    Target::from_parts(&parts)
+}
+
+fn push_address_parts(expr: &Expr, parts: &mut Vec<(Name, Key)>) -> Option<()> {
+    let set_key = |parts: &mut Vec<(Name, Key)>, value: &Value| {
+        let (_, key) = parts.last_mut().filter(|(_, key)| key.is_none())?;
+        *key = Key::from_value(value)?;
+        Some(())
+    };
+    match &*expr.kind {
+        ExprKind::Traversal(Traversal { root, steps, .. }) => {
+            parts.push((root.clone(), Key::None));
+            for step in steps {
+                match step.key.as_str().filter(|_| step.is_attribute) {
+                    Some(name) => parts.push((name.into(), Key::None)),
+                    None => set_key(parts, &step.key)?,
+                }
+            }
+        }
+        ExprKind::Splat(source, each) => {
+            push_address_parts(source, parts)?;
+            push_address_parts(each, parts)?;
+        }
+        ExprKind::SplatItem => {}
+        ExprKind::Attribute(source, name, _) => {
+            push_address_parts(source, parts)?;
+            parts.push((name.clone(), Key::None));
+        }
+        ExprKind::Index(source, key, _) => {
+            push_address_parts(source, parts)?;
+            set_key(parts, &evaluate(key, &Constants).ok()?)?;
+        }
+        _ => return None,
+    }
+    Some(())
 }
 
 fn single_block(body: &mut Body, kind: &str) -> Result<Option<Block>> {

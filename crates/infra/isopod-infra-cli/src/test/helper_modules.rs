@@ -85,6 +85,10 @@ impl Loader for Nested<'_> {
         })
     }
 
+    fn package_of(&self, directory: &str) -> Option<std::path::PathBuf> {
+        self.loader.package_of(directory)
+    }
+
     fn read(&self, directory: &str) -> Result<Vec<Arc<Source>>> {
         self.loader.read(directory)
     }

@@ -7,15 +7,15 @@ use isopod_base::Digest;
 use isopod_infra_config::{Config, Module};
 use isopod_infra_language::{Diagnostic, Expr, ExprKind, Result};
 use isopod_infra_model::{
-    Address, ChangeRequest, Diagnostics, Mode, Object, Provider, ProviderAddress, ProviderSchema,
-    ProviderSource, Providers, Reply, Schema, Snapshot, Target,
+    Address, ChangeRequest, Diagnostics, Key, Mode, Object, Provider, ProviderAddress,
+    ProviderSchema, ProviderSource, Providers, Reply, Schema, Snapshot, Target,
 };
 use isopod_infra_values::{Name, Type, Value, convert};
 
 /// The `defaults` of each mocked resource type.
 pub(super) type Defaults = HashMap<(Mode, Name), Value>;
 
-/// `override_resource` and `override_data` blocks: targets with their values. The last match wins.
+/// `override_resource` and `override_data` blocks: targets with their values.
 pub(super) type Overrides = Vec<(Target, Value)>;
 
 /// The mocks of a run, by provider and alias. They also replace such blocks in called modules.
@@ -63,16 +63,16 @@ impl Providers for Mocked<'_> {
         };
         let mock =
             self.mocks.get(&(provider.source.clone(), provider.alias.clone())).or_else(by_type);
-        let overrides = mock.into_iter().flat_map(|mock| &mock.overrides);
-        let block = instance.without_keys();
-        let overridden =
-            overrides.chain(&self.overrides).rfind(|(target, _)| target.contains(&block));
+        // The other instances of an overridden block are made up too, so that a mistyped key
+        // creates no real object.
+        if mock.is_none() && of_block(&self.overrides, instance).next().is_none() {
+            return None;
+        }
 
         let kind = (instance.resource.mode, instance.resource.kind.clone());
-        let values = match overridden {
-            Some((_, values)) => values.clone(),
-            None => mock?.defaults.get(&kind).cloned().unwrap_or(Value::NULL),
-        };
+        let of_mock = || best_match(&mock?.overrides, instance).or(mock?.defaults.get(&kind));
+        let values = best_match(&self.overrides, instance).or_else(of_mock);
+        let values = values.cloned().unwrap_or(Value::NULL);
         let real = self.real.unconfigured(&provider.source).ok()?;
         Some(Arc::new(Mock { real, values, seed: instance.to_string() }))
     }
@@ -80,6 +80,32 @@ impl Providers for Mocked<'_> {
     fn start(&self, source: &ProviderSource) -> Result<Arc<dyn Provider>> {
         self.real.start(source)
     }
+}
+
+/// Returns the overrides of any instances of the block that an instance belongs to.
+fn of_block<'a>(
+    overrides: &'a Overrides,
+    instance: &Address,
+) -> impl Iterator<Item = &'a (Target, Value)> + use<'a> {
+    let block = instance.without_keys();
+    overrides.iter().filter(move |(target, _)| target.without_keys().contains(&block))
+}
+
+/// Returns an instance's values. A key beats a wildcard, from the outermost module on, and the last
+/// of equal targets wins.
+fn best_match<'a>(overrides: &'a Overrides, instance: &Address) -> Option<&'a Value> {
+    fn keys(target: &Target) -> impl Iterator<Item = &Key> {
+        let of_modules = target.module.0.iter().map(|(_, key)| key);
+        of_modules.chain(target.resource.iter().map(|(_, key)| key))
+    }
+
+    let matching = of_block(overrides, instance).filter(|(target, _)| {
+        let own = instance.module.0.iter().map(|(_, key)| key).chain([&instance.key]);
+        keys(target).zip(own).all(|(wanted, own)| wanted.is_none() || wanted == own)
+    });
+    let best =
+        matching.max_by_key(|(target, _)| Vec::from_iter(keys(target).map(|key| !key.is_none())));
+    best.map(|(_, values)| values)
 }
 
 impl Mock {

@@ -57,6 +57,79 @@ fn a_const_variable_needs_a_value_before_the_plan() {
     project.fails("init", "Unable to use variable in static context");
 }
 
+#[test]
+fn a_downloaded_module_reads_only_its_own_files_during_init() {
+    const OUTSIDE: &str = "may read only its own files";
+    for (source, error) in [
+        (r#"file("${path.module}/../address")"#, ""),
+        (r#"fileexists("${path.module}/none") ? "" : "../leaf""#, ""),
+        (
+            r#"join("", [for _ in fileset(path.module, "../../../../secret") : "x"], ["../leaf"])"#,
+            "",
+        ),
+        (r#"file("secret")"#, OUTSIDE),
+        (r#"file("${path.module}/../../../../secret")"#, OUTSIDE),
+        (r#"file("${path.module}/../link")"#, OUTSIDE),
+        (r#"fileexists("none") ? "" : "../leaf""#, OUTSIDE),
+        (r#"one(fileset(".", "*"))"#, OUTSIDE),
+        (r#"templatestring("$${file(name)}", { name = "secret" })"#, OUTSIDE),
+    ] {
+        let project = Project::with("");
+        let package = project.path("package");
+        project.write("main.tf", format!("module \"m\" {{ source = {package:?} }}\n"));
+        project.write("secret", "../leaf");
+        project.write("package/address", "../leaf");
+        project.write("package/main.tf", "module \"inner\" { source = \"./inner\" }\n");
+        project
+            .write("package/inner/main.tf", format!("module \"leaf\" {{ source = {source} }}\n"));
+        project.write("package/leaf/main.tf", "");
+        std::os::unix::fs::symlink(project.path("secret"), package.join("link")).unwrap();
+
+        let stderr = project.run("init").stderr;
+        let stderr = Vec::from_iter(stderr.split_whitespace()).join(" ");
+        assert!(
+            stderr.contains(error) && stderr.is_empty() == error.is_empty(),
+            "{source}: {stderr}"
+        );
+    }
+}
+
+#[test]
+fn a_test_overrides_single_instances() {
+    let project = Project::with("module \"m\" {\nsource = \"./m\"\ncount = 2\n}\n");
+    project.write(
+        "m/main.tf",
+        r#"resource "terraform_data" "a" { for_each = toset(["x", "y"]) }
+        output "ids" { value = "${terraform_data.a["x"].id} ${terraform_data.a["y"].id}" }"#,
+    );
+    project.ok("init");
+
+    // An instance that no target names has a made-up ID, which is shown as `?`. A real one is a UUID.
+    for (targets, expected) in [
+        (&["[0].terraform_data.a[\"y\"]"][..], "? 0 ? ?"),
+        (&["[*].terraform_data.a[\"x\"]", "[*].terraform_data.a[*]"], "0 1 0 1"),
+        (&["[1].terraform_data.a[*]", "[*].terraform_data.a[\"x\"]"], "1 ? 0 0"),
+        (&[".terraform_data.a[\"mistyped\"]"], "? ? ? ?"),
+    ] {
+        let block = |(id, target)| {
+            format!(
+                "override_resource {{\ntarget = module.m{target}\nvalues = {{ id = \"{id}\" }}\n}}\n"
+            )
+        };
+        let blocks = String::from_iter(targets.iter().enumerate().map(block));
+        let ids = r#"replace(join(" ", module.m[*].ids), "/\\w{8}/", "?")"#;
+        let assertion = format!("condition = {ids} == \"{expected}\"\nerror_message = {ids}");
+        project.write(
+            "a.tftest.hcl",
+            format!("{blocks}run \"a\" {{\nassert {{\n{assertion}\n}}\n}}\n"),
+        );
+        project.ok("test");
+    }
+
+    project.write("a.tftest.hcl", "override_module { target = module.m[0] }\nrun \"a\" {}\n");
+    project.fails("test", "Module instance address with keys is not allowed");
+}
+
 /// `later` is a string that is unknown in the plan, and "a-b" after the apply.
 #[test]
 fn expressions_are_known_as_early_as_in_opentofu() {

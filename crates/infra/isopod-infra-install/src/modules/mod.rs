@@ -193,6 +193,14 @@ impl Loader for ModuleInstaller<'_> {
         self.records.borrow_mut().push(record.clone());
         Ok(record.dir)
     }
+
+    fn package_of(&self, directory: &str) -> Option<PathBuf> {
+        let current = std::env::current_dir().unwrap_or_default();
+        let absolute = |path: &Path| isopod_base::path::clean_path(&current.join(path));
+        let directory = absolute(Path::new(directory));
+        let key = directory.strip_prefix(absolute(&self.directory)).ok()?.iter().next()?;
+        Some(self.directory.join(key))
+    }
 }
 
 impl<'a> ModuleInstaller<'a> {
