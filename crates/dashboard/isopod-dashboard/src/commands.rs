@@ -49,7 +49,6 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("explain", Subject::Machine, &["output"]),
     ("host status", Subject::Machine, &["output"]),
     ("status", Subject::Machine, &["output"]),
-    ("proxy logs --errors", Subject::Machine, &["output", "tail"]),
     ("backup list", Subject::BackupQuery, &["format"]),
     ("backup create", Subject::Backup, &[]),
     ("restore", Subject::Backup, &["dry-run", "yes", "project", "volume", "namespace", "claim"]),
@@ -60,9 +59,6 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("cluster history", Subject::Cluster, &["output", "namespace", "limit"]),
     ("cluster undo", Subject::Cluster, &["namespace", "revision"]),
     ("cluster status", Subject::Cluster, &["output"]),
-    ("cluster volumes list", Subject::Cluster, &["output"]),
-    ("cluster proxy ls", Subject::Cluster, &["output"]),
-    ("cluster proxy logs --errors", Subject::Cluster, &["output", "tail"]),
     ("kubectl rollout undo", Subject::Cluster, &["namespace"]),
     ("offers roles", Subject::Cluster, &["output"]),
     ("offers frameworks", Subject::Cluster, &["output"]),
@@ -252,7 +248,7 @@ mod tests {
             (r#"{"command": "infra apply"}"#, None),
             (r#"{"command": "explain", "operands": ["http://127.0.0.1:1"]}"#, None),
             (r#"{"command": "rollback", "flags": {"project-name": "a"}}"#, None),
-            (r#"{"command": "cluster volumes list"}"#, Some("cluster|volumes|list|--context=lab")),
+            (r#"{"command": "cluster status"}"#, Some("cluster|status|--context=lab")),
             (r#"{"command": "cluster volumes promote", "operands": ["a/a", "b"]}"#, None),
         ] {
             let invocation: Invocation = serde_json::from_str(request).expect("a request");

@@ -23,7 +23,7 @@ use crate::reply::{self, Failure, Request, Response};
 use crate::services::{Cluster, Engine};
 use crate::site::{self, PrivateServer};
 use crate::streams::{self, Source};
-use crate::{certificates, commands, deploy, files};
+use crate::{commands, deploy, files};
 
 const MAX_CONNECTIONS: usize = 512;
 const MAX_COMMANDS: usize = 8;
@@ -118,7 +118,6 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
         "command" if method == Method::POST => {
             Ok(reply::opaque(commands::run(dashboard, read_json(request).await?).await?))
         }
-        "certificates" => Ok(reply::json(&certificates::list(&dashboard.cluster).await?)),
         "applications" => Ok(reply::json(&deploy::list(&dashboard.options)?)),
         "preview" if method == Method::POST => {
             Ok(reply::json(&deploy::preview(&dashboard, read_json(request).await?).await?))
@@ -136,6 +135,7 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
             files::read(&dashboard, read_json(request).await?).await
         }
         "site-stream" => streams::follow(dashboard, Source::Site(path.into()), request),
+        "site-terminal" => streams::site_terminal(&dashboard, path, request).await,
         "engine-stream" => streams::follow(dashboard, Source::Engine(path.into()), request),
         "engine-exec" => streams::follow(dashboard, Source::EngineExec(path.into()), request),
         "cluster-stream" => streams::follow(dashboard, Source::Cluster(path.into()), request),

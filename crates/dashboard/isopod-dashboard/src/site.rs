@@ -7,10 +7,9 @@ use std::process::Stdio;
 
 use anyhow::Context;
 use bytes::Bytes;
-use http::{Method, header};
+use http::{HeaderMap, Method, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use isopod_app_api::VERSION_HEADER;
 use isopod_client::api::apps::SITE_SOCKET;
 use serde::de::DeserializeOwned;
@@ -41,7 +40,7 @@ pub(crate) async fn call(
     route: &str,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    Ok(reply::opaque(read(send(dashboard, method, route, body).await?).await?))
+    Ok(reply::opaque(read(send(dashboard, method, route, HeaderMap::new(), body).await?).await?))
 }
 
 /// Reads a document of the engine's server.
@@ -49,7 +48,8 @@ pub(crate) async fn get<T: DeserializeOwned>(
     dashboard: &Dashboard,
     path: &str,
 ) -> Result<T, Failure> {
-    let answer = send(dashboard, Method::GET, &format!("/engine{path}"), Bytes::new()).await?;
+    let route = format!("/engine{path}");
+    let answer = send(dashboard, Method::GET, &route, HeaderMap::new(), Bytes::new()).await?;
     serde_json::from_slice(&read(answer).await?).map_err(|error| Failure::unavailable(&error))
 }
 
@@ -58,14 +58,19 @@ pub(crate) async fn send(
     dashboard: &Dashboard,
     method: Method,
     route: &str,
+    headers: HeaderMap,
     body: Bytes,
 ) -> Result<http::Response<Incoming>, Failure> {
     let (place, path) = route.split_at(route.find("/v1").unwrap_or(0));
+    let request = http::Request::builder().method(method).uri(path).header(header::HOST, "site");
+    let mut request = request.body(Full::new(body)).map_err(Failure::bad_request)?;
+    request.headers_mut().extend(headers);
+
     match place {
         "/engine" => {
             let stream = UnixStream::connect(&dashboard.options.socket).await;
             let stream = stream.map_err(|error| Failure::unavailable(&error))?;
-            let answer = exchange(stream, &method, path, body.clone()).await?;
+            let answer = exchange(stream, request.clone()).await?;
             // An engine whose server has failed must not be changed behind that server's back.
             if answer.headers().contains_key(VERSION_HEADER) || answer.status().is_server_error() {
                 return checked(answer).await;
@@ -77,7 +82,7 @@ pub(crate) async fn send(
 
     let stream = dashboard.private_server.connect(dashboard).await;
     let stream = stream.map_err(|error| Failure::unavailable(error.as_ref()))?;
-    checked(exchange(stream, &method, path, body).await?).await
+    checked(exchange(stream, request).await?).await
 }
 
 impl PrivateServer {
@@ -120,18 +125,11 @@ impl Running {
 
 async fn exchange(
     stream: UnixStream,
-    method: &Method,
-    path: &str,
-    body: Bytes,
+    request: http::Request<Full<Bytes>>,
 ) -> Result<http::Response<Incoming>, Failure> {
-    let request = http::Request::builder().method(method).uri(path).header(header::HOST, "site");
-    let request = request.body(Full::new(body)).map_err(Failure::bad_request)?;
-
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| Failure::unavailable(&error))?;
-    // The connection's errors also reach the request.
-    tokio::spawn(connection);
-    sender.send_request(request).await.map_err(|error| Failure::unavailable(&error))
+    isopod_http::http1::exchange(stream, request)
+        .await
+        .map_err(|error| Failure::unavailable(&error))
 }
 
 /// Turns a refusal into a failure.
@@ -142,7 +140,7 @@ async fn checked(answer: http::Response<Incoming>) -> Result<http::Response<Inco
     }
 
     let status = answer.status();
-    if status.is_success() {
+    if status.is_success() || status.is_informational() {
         return Ok(answer);
     }
     let refusal = serde_json::from_slice::<Refusal>(&read(answer).await?);

@@ -64,17 +64,38 @@ pub(crate) async fn pod_exec(
     path: &str,
     request: Request,
 ) -> Result<Response, Failure> {
+    tunnel(request, |headers| dashboard.cluster.send(Method::GET, path, headers, Bytes::new()))
+        .await
+}
+
+/// Joins the page's WebSocket to that of a terminal of the site's API, which has the same protocol.
+pub(crate) async fn site_terminal(
+    dashboard: &Dashboard,
+    route: &str,
+    request: Request,
+) -> Result<Response, Failure> {
+    tunnel(request, |headers| site::send(dashboard, Method::GET, route, headers, Bytes::new()))
+        .await
+}
+
+async fn tunnel<B, F>(
+    request: Request,
+    send: impl FnOnce(HeaderMap) -> F,
+) -> Result<Response, Failure>
+where
+    F: Future<Output = Result<http::Response<B>, Failure>>,
+{
     let response = switch_protocols(request.headers(), EXEC_PROTOCOL)?;
     let mut headers = upgrade_headers(EXEC_PROTOCOL);
     for name in [SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION] {
         headers.extend(request.headers().get(&name).map(|value| (name, value.clone())));
     }
-    let upstream = dashboard.cluster.send(Method::GET, path, headers, Bytes::new()).await?;
-    let pod = hyper::upgrade::on(upstream).await.map_err(|error| Failure::unavailable(&error))?;
+    let shell = hyper::upgrade::on(send(headers).await?);
+    let shell = shell.await.map_err(|error| Failure::unavailable(&error))?;
     tokio::spawn(async move {
         let Ok(page) = hyper::upgrade::on(request).await else { return };
         // An error ends the tunnel like a close, which both sides see.
-        tokio::io::copy_bidirectional(&mut TokioIo::new(page), &mut TokioIo::new(pod)).await.ok();
+        tokio::io::copy_bidirectional(&mut TokioIo::new(page), &mut TokioIo::new(shell)).await.ok();
     });
     Ok(response)
 }
@@ -89,7 +110,9 @@ async fn relay(
     let engine = &dashboard.engine.0;
     let mut body = match source {
         Source::Site(route) => Body::Engine(
-            site::send(dashboard, Method::GET, &route, Bytes::new()).await?.into_body(),
+            site::send(dashboard, Method::GET, &route, HeaderMap::new(), Bytes::new())
+                .await?
+                .into_body(),
         ),
         Source::Engine(path) => {
             Body::Engine(engine.stream(Method::GET, &path, &[], Payload::Empty).await?.into_body())

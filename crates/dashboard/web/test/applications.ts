@@ -16,6 +16,7 @@ import {
   confirm,
   dialog,
   eventually,
+  exerciseTerminal,
   follow,
   page,
   press,
@@ -30,6 +31,10 @@ const ROUTES = {
   engine: "applications/engine/gallery",
   cluster: "applications/cluster/gallery/gallery",
 };
+
+/** The site's API, the page's files, the frame's own requests, and the rights of the kubeconfig. */
+const OWN_ROUTES =
+  /^\/(api\/site[\w-]*\/\w+\/v1\/.*|[\w.]*|api\/(session|command|engine-stream\/events|.*rulesreviews))$/;
 
 async function overview(place: Place): Promise<void> {
   assert.equal(await requestGallery(place, "/"), "200 shop/db:16");
@@ -46,11 +51,13 @@ async function overview(place: Place): Promise<void> {
   await see("/cgi-bin/upload", card("Last failed requests"));
   await see("1 of 1", card("Services"));
   await see("photos", card("Volumes"));
+  await see(/^[\d.]+ \w*B$/, card("Volumes"));
   await shoot(`${place}-overview`);
 
   await follow("Logs");
   await see("<b>serving</b> shop/db:16", page.getByRole("log"));
   await shoot(`${place}-logs`);
+  await exerciseTerminal();
 }
 
 async function rollback(place: Place): Promise<void> {
@@ -145,11 +152,13 @@ async function restore(place: Place): Promise<void> {
   await follow("Backups");
   await confirm("Back up application gallery");
   await inWeb("echo later >/photos/cat");
+  await onGallery(place, "env set", "--no-release", "SINCE=backup");
 
   await confirm("Stop application gallery");
   await see("Stopped", page.locator(".page-header"));
   await press(/^Restore from backup/);
   await see(/REPLACE.*photos/, card("Plan"));
+  if (place === "engine") await see(/REPLACE.*variables.*SINCE/, card("Plan"));
   await shoot(`${place}-backups`);
   await confirm("Restore project gallery");
 
@@ -159,11 +168,21 @@ async function restore(place: Place): Promise<void> {
 
 async function exercise(place: Place, ...steps: ((place: Place) => Promise<void>)[]) {
   if (place === "engine") await openEngineProxy();
+  const routes = new Set<string>();
+  const note = (sent: { url(): string }) => {
+    if (/#\/applications\/./.test(page.url())) routes.add(new URL(sent.url()).pathname);
+  };
+  page.on("request", note).on("websocket", note);
   try {
     await releaseGallery(place, "shop/web:1.4");
     await releaseGallery(place, "shop/db:16");
     for (const step of steps) await step(place);
+    assert.deepEqual(
+      [...routes].filter((route) => !OWN_ROUTES.test(route)),
+      [],
+    );
   } finally {
+    page.off("request", note).off("websocket", note);
     // After a push it is a server's application.
     const consents = ["--accept=stop", "--accept=delete:gallery_photos"];
     await onGallery(place, "down", "--volumes", "--remove-orphans", ...consents);

@@ -10,6 +10,7 @@ import { engineTests } from "./engine";
 import { interfaceTests } from "./interface";
 import { releaseTests } from "./releases";
 import { remoteTests } from "./remotes";
+import { roleTests } from "./roles";
 import { systemTests } from "./system";
 import { signIn, stop } from "./user";
 
@@ -20,6 +21,7 @@ describe("the dashboard", () => {
   describe("interface", interfaceTests);
   describe("applications", applicationTests);
   describe("releases", releaseTests);
+  describe("roles", roleTests);
   describe("copies", copyTests);
   describe("engine", engineTests);
   describe("system", systemTests);

@@ -81,9 +81,10 @@ async function followCopies(): Promise<void> {
   };
   await follow("ledger");
   await see("There is no copy yet.", card("Copies"));
-  await see("Replicated claim", card("Volumes"));
+  await see("Replicated volume", card("Volumes"));
 
-  await record("Blank", ["a", "b"], "wait for a and b to connect");
+  await record("Blank", ["a", "b"], "No copy yet");
+  await see("wait for a and b to connect", card("Needs attention"));
   await see("Waiting", row("b"));
 
   await record("Current", ["a", "b"], "Two copies");
@@ -100,18 +101,19 @@ async function followCopies(): Promise<void> {
   await shoot("one-copy");
 
   // The cluster has no node b, so the only complete copy counts as lost.
-  await record("Syncing", ["b", "a"], "the copy on a is incomplete");
-  await see("Catching up", row("a"));
+  await record("Syncing", ["b", "a"], "Catching up");
+  await see("the copy on a is incomplete", card("Needs attention"));
 
   const report = { reservedBytes: 0, isComplete: true, problem: "<b>the disk</b> is full" };
-  await record("Current", ["b", "a"], "on a: <b>the disk</b> is full", { reports: { a: report } });
+  await record("Current", ["b", "a"], "Two copies", { reports: { a: report } });
+  await see("on a: <b>the disk</b> is full", card("Needs attention"));
   await follow("Applications");
   await see("Degraded", row("ledger"));
   await follow("ledger");
   await see("Two copies", card("Copies"));
 
-  await record("Current", ["b", "a"], "written by a newer isopod", { version: 2 });
-  await see("Not known", card("Copies"));
+  await record("Current", ["b", "a"], "Not known", { version: 2 });
+  await see("written by a newer isopod", card("Needs attention"));
 }
 
 export function copyTests(): void {
@@ -130,7 +132,7 @@ export function copyTests(): void {
       await isopod("kubectl", "delete", "secrets", "--all", "--namespace=isopod-replicas");
     }
     const received = (await Promise.all(bodies)).join();
-    assert.match(received, /isCatchingUp/);
+    assert.match(received, /is_catching_up/);
     assert.doesNotMatch(received, new RegExp(`${DRBD_KEY}|isopod.io/replica-group`));
   });
 }

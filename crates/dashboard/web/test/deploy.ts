@@ -332,5 +332,17 @@ volumes: { ${volume}: {} }
     await see(/^[0-9a-f]{7}$/, card("Releases"));
     await confirm("Roll back site to release 1");
     assert.equal(await version(), "1");
+
+    // A restore leaves nothing behind that keeps a newer commit from being deployed.
+    await configureBackups();
+    await follow("Backups");
+    await confirm("Back up application site");
+    await press(/^Restore from backup/);
+    await confirm("Restore project site");
+    await commit("3");
+    await visit(page, "deploy/site");
+    await press("Check and preview");
+    await deploy("site");
+    await eventually(version, "3");
   });
 }

@@ -2,7 +2,7 @@
 
 import type { Change, Event, Loss, Request, Scope, Verdict } from "../../generated/schema";
 import { refresh, type Source, sleep } from "./live";
-import { type ProjectName, scopeOf, siteOf } from "./site";
+import { type ProjectName, placeOf, scopeOf, siteOf } from "./site";
 import { hasStatus, request, streamJson } from "./transport";
 
 const RECONNECTIONS = 30;
@@ -85,13 +85,13 @@ async function run(order: Order, isDryRun: boolean): Promise<Outcome> {
   const body: Request = {
     application: project.name,
     change,
-    scope: scope ?? (await scopeOf(project)),
+    scope: scope ?? (await scopeOf(placeOf(project), project.namespace)),
     is_dry_run: isDryRun,
     accepted_losses: losses.map(({ id }) => id),
     author: "the dashboard",
   };
   const id = crypto.randomUUID();
-  await request(`site/${siteOf(project)}/operations/${id}`, { method: "PUT", body });
+  await request(`site/${siteOf(placeOf(project))}/operations/${id}`, { method: "PUT", body });
   refresh("operations/");
 
   const events: Event[] = [];
@@ -124,7 +124,7 @@ function resume(
   onEvent = () => {},
 ): Promise<void> {
   const route = `operations/${id}/events?after=${events.at(-1)?.number ?? 0}`;
-  return streamJson<Event>(`site-stream/${siteOf(project)}/${route}`, signal, (event) => {
+  return streamJson<Event>(`site-stream/${siteOf(placeOf(project))}/${route}`, signal, (event) => {
     events.push(event);
     onEvent();
   });

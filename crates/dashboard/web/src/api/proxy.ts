@@ -1,5 +1,6 @@
 // The routes of the engine's proxy, as `isopod proxy ls` shows them.
 
+import type { DomainHealth } from "../../generated/schema";
 import { type Container, containerName, projectOf, serviceOf } from "./engine";
 import { poll } from "./live";
 import { hasStatus, request } from "./transport";
@@ -34,10 +35,14 @@ export function leadsTo({ Service }: ProxyRoute, container: Container): boolean 
 }
 
 /** Returns a route's domain and path, and its URL if a browser can open it. */
-export function routeAddress({ Host, Path, URL }: ProxyRoute): { text: string; url?: string } {
-  const isOneName = Host !== "" && !Host.startsWith("*") && /^https?:\/\//.test(URL);
+export function routeAddress({ Host, Path, URL }: ProxyRoute) {
+  return addressOf({ host: Host, path: Path, url: URL });
+}
+
+export function addressOf({ host, path, url }: Pick<DomainHealth, "host" | "path" | "url">) {
+  const isOneName = /^[\w.-]+$/.test(host) && /^https?:\/\//.test(url);
   return {
-    text: (Host || "any domain") + (Path === "/" ? "" : Path),
-    url: isOneName ? URL : undefined,
+    text: (host || "any domain") + (path === "/" ? "" : path),
+    url: isOneName ? url : undefined,
   };
 }

@@ -1,6 +1,7 @@
 // Interactive shells in containers and pods.
 
-import { openSocket, request, requestText, stream } from "./transport";
+import { type ProjectName, routeOf } from "./site";
+import { hasStatus, openSocket, request, requestText, stream } from "./transport";
 
 const COMMAND = [
   "sh",
@@ -50,19 +51,33 @@ export function containerShell(id: string): Shell {
 export function podShell(podPath: string, container: string): Shell {
   const query = new URLSearchParams({ container, stdin: "true", stdout: "true", tty: "true" });
   for (const word of COMMAND) query.append("command", word);
+  return channelShell(`cluster-exec${podPath}/exec?${query}`, async () => {
+    return "The cluster refused the terminal. It needs a running container and the right to create pods/exec.";
+  });
+}
+
+export function applicationShell(project: ProjectName, instance: string): Shell {
+  return async (signal, handlers) => {
+    const route = await routeOf(project, "terminal", { instance });
+    // A page cannot read why a handshake has failed, but a plain request gets the same refusal.
+    const explain = async () => {
+      const error = await request(`site/${route}`, { signal }).catch((it) => it);
+      return hasStatus(error, 400) ? "The shell cannot start." : (error as Error).message;
+    };
+    return channelShell(`site-terminal/${route}`, explain)(signal, handlers);
+  };
+}
+
+function channelShell(route: string, explainRefusal: () => Promise<string>): Shell {
   return (signal, { onOpen, onData }) =>
     new Promise((resolve, reject) => {
-      const socket = openSocket(
-        `cluster-exec${podPath}/exec?${query}`,
-        "v4.channel.k8s.io",
-        signal,
-      );
+      const socket = openSocket(route, "v4.channel.k8s.io", signal);
       const send = (channel: number, text: string) =>
         socket.send(new TextEncoder().encode(String.fromCharCode(channel) + text));
-      let failure: string | undefined =
-        "The cluster refused the terminal. It needs a running container and the right to create pods/exec.";
+      let isOpen = false;
+      let failure: string | undefined;
       socket.onopen = () => {
-        failure = undefined;
+        isOpen = true;
         onOpen({
           write: (keys) => send(CHANNEL.stdin, keys),
           resize: (Width, Height) => send(CHANNEL.resize, JSON.stringify({ Width, Height })),
@@ -76,6 +91,10 @@ export function podShell(podPath: string, container: string): Shell {
           failure = JSON.parse(new TextDecoder().decode(payload)).message;
         }
       };
-      socket.onclose = () => (failure ? reject(new Error(failure)) : resolve());
+      socket.onclose = async () => {
+        if (!isOpen) failure = await explainRefusal();
+        if (failure) reject(new Error(failure));
+        else resolve();
+      };
     });
 }

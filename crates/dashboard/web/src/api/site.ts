@@ -1,11 +1,15 @@
 // The reads of the site's API. See docs/reference/apps/api.md.
 
 import type {
+  App,
   AppHealth,
+  AppOverview,
   AppSource,
   BackupSummary,
   CheckpointList,
   Comparison,
+  Finding,
+  InstanceHealth,
   JobHistory,
   LogLines,
   Operation,
@@ -14,39 +18,68 @@ import type {
   Timeline,
   VariableSummary,
 } from "../../generated/schema";
-import { type Live, poll } from "./live";
+import { poll, type Source } from "./live";
+import { type LogLine, logSource } from "./logs";
 import type { Session } from "./session";
-import { hasStatus, request } from "./transport";
+import { hasStatus, isShared, request } from "./transport";
+
+/** The pause of a source that the audit log records. It is read again when its key changes. */
+const HOUR_MS = 3_600_000;
 
 export interface ProjectName {
   name: string;
   /** Absent on the engine. */
   namespace?: string;
+  /** Whether the server finds its place. Only the site's admin may name one. */
+  isFoundBySite?: boolean;
 }
 
-export function projectKey({ name, namespace }: ProjectName): string {
-  return namespace ? `cluster/${namespace}/${name}` : `engine/${name}`;
+/** The part of a site that a call is for. `site` is all of it. */
+export type Place = "site" | "engine" | "cluster";
+
+export function placeOf({ namespace, isFoundBySite }: ProjectName): Place {
+  if (isFoundBySite) return "site";
+  return namespace ? "cluster" : "engine";
 }
 
-/** Returns the relay to the server that answers for a project. */
-export function siteOf({ namespace }: Partial<ProjectName>): string {
-  return namespace ? "cluster/v1" : "engine/v1";
+/** Returns the segments by which the page's addresses name a project. */
+export function segmentsOf(project: ProjectName): string[] {
+  const place = placeOf(project);
+  return [place, ...(place === "cluster" ? [project.namespace ?? ""] : []), project.name];
 }
 
-/** The place is always named: a project may have a copy in both. */
-export async function scopeOf({ namespace }: ProjectName): Promise<Scope> {
-  if (!namespace) return { cluster: false };
-  const { context } = await request<Session>("session");
-  return { cluster: true, namespace, ...(context && { context }) };
+export function projectKey(project: ProjectName): string {
+  return segmentsOf(project).join("/");
+}
+
+/** Returns the relay to the server that answers for a place. */
+export function siteOf(place: Place): string {
+  return place === "cluster" ? "cluster/v1" : "engine/v1";
+}
+
+/** An admin always names the place: a project may have a copy in both. */
+export async function scopeOf(place: Place, namespace?: string): Promise<Scope> {
+  if (place !== "cluster") return place === "site" ? {} : { cluster: false };
+  const context = isShared ? null : (await request<Session>("session")).context;
+  return { cluster: true, ...(namespace && { namespace }), ...(context && { context }) };
 }
 
 type Query = Record<string, string>;
 
+async function routeIn(place: Place, path: string, query: Query, namespace?: string) {
+  const scope = Object.entries(await scopeOf(place, namespace));
+  const pairs = [...scope, ...Object.entries(query)].map(([key, value]) => [key, `${value}`]);
+  return `${siteOf(place)}/${path}?${new URLSearchParams(pairs)}`;
+}
+
+/** Returns a route of an application, without the kind of its relay. */
+export function routeOf(project: ProjectName, route: string, query: Query): Promise<string> {
+  const path = ["apps", encodeURIComponent(project.name), route].filter(Boolean).join("/");
+  return routeIn(placeOf(project), path, query, project.namespace);
+}
+
 async function ask<T>(project: ProjectName, route: string, query: Query, signal?: AbortSignal) {
-  const scope = Object.entries(await scopeOf(project)).map(([key, value]) => [key, `${value}`]);
-  const parameters = new URLSearchParams([...scope, ...Object.entries(query)]);
-  const path = `apps/${encodeURIComponent(project.name)}/${route}?${parameters}`;
-  return request<T>(`site/${siteOf(project)}/${path}`, { signal });
+  return request<T>(`site/${await routeOf(project, route, query)}`, { signal });
 }
 
 function read<T>(project: ProjectName, route: string, signal?: AbortSignal): Promise<T> {
@@ -59,34 +92,58 @@ function source<T>(project: ProjectName, route: string, intervalMs: number) {
   );
 }
 
+function nullIfMissing(error: unknown): null {
+  if (hasStatus(error, 404)) return null;
+  throw error;
+}
+
+/** Returns the server's verdicts on the applications of a place, or on one. */
+export function verdicts(place: Place, only?: ProjectName) {
+  const query: Query = only ? { application: only.name } : {};
+  return poll(`health/${only ? projectKey(only) : place}`, only ? 5000 : 10_000, async (signal) => {
+    const route = await routeIn(place, "health", query, only?.namespace);
+    return request<AppHealth[]>(`site/${route}`, { signal });
+  });
+}
+
+/** Returns a project's record, or null if it has none. */
+export function history(project: ProjectName) {
+  return poll(`history/${projectKey(project)}`, 5000, (signal) =>
+    read<App>(project, "", signal).catch(nullIfMissing),
+  );
+}
+
+export function overview(project: ProjectName) {
+  return source<AppOverview>(project, "overview", 15_000);
+}
+
+/** Returns the causes of the faults that these services have. */
+export function diagnosis(project: ProjectName, services: string[]) {
+  return poll(`diagnosis/${projectKey(project)}/${services}`, HOUR_MS, (signal) =>
+    read<Finding[]>(project, "diagnosis", signal),
+  );
+}
+
+export function liveOutput(project: ProjectName, instance: InstanceHealth): Source<LogLine[]> {
+  const { name, is_running } = instance;
+  return {
+    key: `output/${projectKey(project)}/${name}/${is_running}`,
+    intervalMs: is_running ? 3000 : HOUR_MS,
+    async run(publish, signal) {
+      const route = await routeOf(project, "output", { instance: name });
+      await logSource(`site-stream/${route}`, false).run(publish, signal);
+    },
+  };
+}
+
 /** Returns the output of a release, or null if the server does not have it. */
-export async function releaseOutput(project: ProjectName, release: number): Promise<string | null> {
-  try {
-    return (await read<Output>(project, `releases/${release}/output`)).text;
-  } catch (error) {
-    if (hasStatus(error, 404)) return null;
-    throw error;
-  }
+export function releaseOutput(project: ProjectName, release: number): Promise<string | null> {
+  const output = read<Output>(project, `releases/${release}/output`);
+  return output.then(({ text }) => text, nullIfMissing);
 }
 
 export function jobs(project: ProjectName) {
   return source<JobHistory[]>(project, "jobs", 5000);
-}
-
-/** Returns the jobs of several projects by their keys, with one request at a time. */
-export function jobsOfAll(projects: ProjectName[]) {
-  return poll(`all-jobs/${projects.map(projectKey)}`, 20_000, async (signal) => {
-    const found = new Map<string, Live<JobHistory[]>>();
-    for (const project of projects) {
-      // One project's error must not hide the jobs of the others.
-      const result = await read<JobHistory[]>(project, "jobs", signal).then(
-        (data) => ({ data }),
-        (error: Error) => ({ error }),
-      );
-      found.set(projectKey(project), result);
-    }
-    return found;
-  });
 }
 
 export function variables(project: ProjectName) {
@@ -98,20 +155,12 @@ export function checkpoints(project: ProjectName) {
 }
 
 /** The repository is this machine's, wherever the application runs. */
-export function backupsOf({ name }: ProjectName) {
-  return source<BackupSummary[]>({ name }, "backups", 60_000);
+export function backupsOf(name: string) {
+  return source<BackupSummary[]>({ name, isFoundBySite: true }, "backups", 60_000);
 }
 
 export function composeFiles(name: string) {
   return source<AppSource>({ name }, "source", 60_000);
-}
-
-/** Returns the server's verdicts on the engine's applications, or on one. */
-export function verdicts(name?: string) {
-  const query = name ? `?application=${encodeURIComponent(name)}` : "";
-  return poll(`health/${query}`, name ? 5000 : 10_000, (signal) =>
-    request<AppHealth[]>(`site/engine/v1/health${query}`, { signal }),
-  );
 }
 
 export function timeline(project: ProjectName, hours: number) {
@@ -130,7 +179,7 @@ export function compare(project: ProjectName, at: string): Promise<Comparison> {
 }
 
 export function operations(project: ProjectName) {
-  const route = `site/${siteOf(project)}/operations?application=${encodeURIComponent(project.name)}`;
+  const route = `site/${siteOf(placeOf(project))}/operations?application=${encodeURIComponent(project.name)}`;
   return poll(`operations/${projectKey(project)}`, 2000, (signal) =>
     request<Operation[]>(route, { signal }),
   );

@@ -20,6 +20,8 @@ export interface Action {
   warning?: string;
   /** Whether it loses data although it is no deletion. */
   isDestructive?: boolean;
+  /** Whether the user's role rules it out. It is then not offered. */
+  isForbidden?: boolean;
   /** The right that it needs in the cluster. Without that right it is not offered. */
   needs?: Permission;
   /** A number to ask for. */
@@ -158,7 +160,7 @@ export function ActionButtons({ actions, compact }: ActionButtonsProps) {
   return (
     <span class="actions">
       {actions
-        .filter(({ needs }) => may(needs))
+        .filter(({ isForbidden, needs }) => !isForbidden && may(needs))
         .map((action) => (
           <button
             key={action.verb}

@@ -1,7 +1,7 @@
 // Health badges, and the findings of `isopod explain` beside them.
 
 import { commandTarget } from "../api/cluster";
-import { poll, useLive } from "../api/live";
+import { type Live, poll, useLive } from "../api/live";
 import { plainText } from "../api/logs";
 import type { Reference } from "../api/objects";
 import type { Finding } from "../api/status";
@@ -38,11 +38,17 @@ export function WhyButton({ of }: { of: Reference }) {
 /** A new `round` discards the findings of the earlier one. */
 export function Explanation({ of, round = 0 }: { of: Reference; round?: number }) {
   const invocation = { command: "explain", ...commandTarget(of) };
-  const { data, error } = useLive(
+  const live = useLive(
     poll(JSON.stringify([invocation, round]), 10_000, (signal) =>
       commandJson<Finding[]>(invocation, signal),
     ),
   );
+  return <Findings live={live} subject={invocation.operands[0]} />;
+}
+
+/** A finding names its object, unless that is `subject`. */
+export function Findings({ live, subject }: { live: Live<Finding[]>; subject?: string }) {
+  const { data, error } = live;
   if (error) return <p class="finding muted">isopod explain failed: {error.message}</p>;
   if (!data) return <p class="finding muted">Looking for the cause…</p>;
   if (data.length === 0) return <p class="finding muted">isopod explain finds no problem.</p>;
@@ -51,7 +57,7 @@ export function Explanation({ of, round = 0 }: { of: Reference; round?: number }
       {data.map(({ object, problem, advice, log }) => (
         <div key={object + problem} class="finding">
           <p>
-            {object !== invocation.operands[0] && <strong>{object}: </strong>}
+            {object !== subject && <strong>{object}: </strong>}
             <WithCode text={plainText(problem)} />
           </p>
           {log?.length ? <pre class="value">{log.map(plainText).join("\n")}</pre> : null}

@@ -7,7 +7,7 @@ import { containers, diskUsage, projectOf } from "../api/engine";
 import { poll, useLive } from "../api/live";
 import type { Claim } from "../api/objects";
 import { machineStatus } from "../api/status";
-import { runCommand } from "../api/transport";
+import { isShared, runCommand } from "../api/transport";
 import { type Action, ActionButtons } from "../components/dialog";
 import { Card, Page } from "../components/layout";
 import { type Advice, Empty, Loaded, Notice } from "../components/states";
@@ -69,7 +69,9 @@ export const BACKUP_COLUMNS: Column<BackupSummary>[] = [
   {
     title: "Taken",
     value: ({ time }) => -Date.parse(time),
-    render: ({ id, time }) => <NameLink href={href("backups", id)} name={formatTime(time)} />,
+    render: ({ id, time }) => (
+      <NameLink href={isShared ? undefined : href("backups", id)} name={formatTime(time)} />
+    ),
   },
   {
     title: "Status",
@@ -100,7 +102,7 @@ function formatTime(time: string): string {
   return `${date.toLocaleDateString()} ${date.toLocaleTimeString().replaceAll(" ", "\u00a0")}`;
 }
 
-export function BackupFailure() {
+function BackupFailure() {
   const status = useLive(machineStatus).data?.find(({ part }) => part === "backup");
   return status?.state === "degraded" ? <Notice>{status.notes.join("\n")}</Notice> : null;
 }

@@ -1,9 +1,8 @@
 // Deploys a compose file or manifests from an editor, from Git or from a template.
 
 import { useState } from "preact/hooks";
-import { useEngineApplications } from "../api/applications";
+import { shortId, useVerdicts } from "../api/applications";
 import { type Live, refresh, useLive } from "../api/live";
-import { currentRelease, shortId } from "../api/records";
 import {
   type Application,
   applications,
@@ -28,7 +27,7 @@ import { formatAge } from "../format";
 import type { Health } from "../health";
 import { href } from "../router";
 import { Activity, reveal, Steps } from "./application/activity";
-import { applicationHealth } from "./application/condition";
+import { STATES } from "./application/condition";
 import { applicationHref } from "./application/list";
 import { HostAccess, TemplateChoice, TemplateDetails } from "./template";
 
@@ -84,7 +83,7 @@ const COLUMNS: Column<Entry>[] = [
 /** Returns the page's applications. Those with a compose file exist only while the site has them. */
 function useEntries(): Live<Entry[]> {
   const { data, error } = useLive(applications);
-  const site = useEngineApplications();
+  const site = useVerdicts("engine");
   const describe = (application: Application): Entry[] => {
     const revision = application.revisions.at(-1);
     if (revision?.draft.format === "manifests") {
@@ -94,11 +93,11 @@ function useEntries(): Live<Entry[]> {
 
     const last = application.draft ?? revision?.draft;
     const deployed = site.data?.find(({ name }) => name === application.name);
-    if (!last || !deployed?.record?.releases.length) return [];
-    const release = currentRelease(deployed.record);
+    if (!last || !deployed) return [];
+    const { release, state } = deployed;
     const git = last.git && { ...last.git, commit: release?.commit ? shortId(release.commit) : "" };
-    const [health, from] = [applicationHealth(deployed), origin({ ...last, git })];
-    return [{ ...application, last, health, from, time: release?.author.time }];
+    const [health, from] = [STATES[state], origin({ ...last, git })];
+    return [{ ...application, last, health, from, time: release?.time }];
   };
   return { data: site.data || site.error ? data?.flatMap(describe) : undefined, error };
 }

@@ -1,7 +1,7 @@
 // An application's checkpoints, the return of its data to one, and forks.
 
 import type { Checkpoint, CreateFork } from "../../../generated/schema";
-import type { Application } from "../../api/applications";
+import { type Application, may, requires } from "../../api/applications";
 import { type Plan, plan, submit } from "../../api/changes";
 import { useLive } from "../../api/live";
 import { checkpoints } from "../../api/site";
@@ -24,6 +24,8 @@ export function forkAction(project: Application, time: string, fork: CreateFork)
     subject: `${project.name} as of ${time}`,
     warning:
       "A copy starts with the data of that checkpoint, cut off from the outside. It is deleted after a day.",
+    // It is only for the site's admin.
+    isForbidden: project.isFoundBySite,
     done: "The fork runs, and is listed among the applications.",
     run: () => submit({ project, change: { fork } }),
   };
@@ -44,6 +46,7 @@ function Checkpoints({ application: project }: { application: Application }) {
     icon: "backups",
     subject: `a checkpoint of ${project.name}`,
     warning: "The services that write data are paused for a moment.",
+    ...requires(project, "deployer"),
     done: "The checkpoint is taken.",
     run: () => submit({ project, change: { take_checkpoint: {} } }),
   };
@@ -72,17 +75,18 @@ function Checkpoints({ application: project }: { application: Application }) {
       kind: "actions",
       width: "90px",
       isEssential: true,
-      render: (checkpoint) => (
-        <button
-          type="button"
-          class="link"
-          aria-label={`Return to checkpoint ${checkpoint.id}`}
-          disabled={review.isRunning}
-          onClick={() => review.run(() => planReturn(checkpoint))}
-        >
-          Return…
-        </button>
-      ),
+      render: (checkpoint) =>
+        may(project, "admin") && (
+          <button
+            type="button"
+            class="link"
+            aria-label={`Return to checkpoint ${checkpoint.id}`}
+            disabled={review.isRunning}
+            onClick={() => review.run(() => planReturn(checkpoint))}
+          >
+            Return…
+          </button>
+        ),
     },
   ];
   const [chosen, planned] = review.result ?? [];

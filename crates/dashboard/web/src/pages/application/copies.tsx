@@ -1,15 +1,14 @@
 // The nodes that have an application's replicated volumes.
 
-import type { Live } from "../../api/live";
-import { plainText } from "../../api/logs";
-import type { ReplicaGroup } from "../../api/replicas";
+import type { ReplicaGroup } from "../../../generated/schema";
+import type { Application } from "../../api/applications";
+import { isShared } from "../../api/transport";
 import { Card } from "../../components/layout";
-import { Loaded } from "../../components/states";
 import { Status } from "../../components/status";
 import { type Column, NameLink, Table } from "../../components/table";
 import type { Health } from "../../health";
 import { href } from "../../router";
-import { groupHealth } from "./condition";
+import { STATES } from "./condition";
 
 const CURRENT: Health = { tone: "good", label: "Current" };
 const WAITING: Health = { tone: "busy", label: "Waiting" };
@@ -21,14 +20,24 @@ interface Copy {
 }
 
 const COLUMNS: Column<Copy>[] = [
-  { title: "Node", render: ({ node }) => <NameLink href={href("nodes", node)} name={node} /> },
+  {
+    title: "Node",
+    render: ({ node }) => (
+      <NameLink href={isShared ? undefined : href("nodes", node)} name={node} />
+    ),
+  },
   { title: "Status", width: "150px", render: ({ health }) => <Status health={health} /> },
   { title: "Role", width: "45%", isEssential: true, render: ({ role }) => role },
 ];
 
-function standbyHealth({ copies, isCatchingUp }: ReplicaGroup): Health {
+function groupHealth({ copies, problems }: ReplicaGroup): Health {
+  const label = ["No copy yet", "One copy"][copies] ?? "Two copies";
+  return { tone: problems.length > 0 ? "busy" : "good", label };
+}
+
+function standbyHealth({ copies, is_catching_up }: ReplicaGroup): Health {
   if (copies !== 1) return copies === 0 ? WAITING : CURRENT;
-  return isCatchingUp
+  return is_catching_up
     ? { tone: "busy", label: "Catching up" }
     : { tone: "bad", label: "Not connected" };
 }
@@ -40,50 +49,28 @@ function copiesOf(group: ReplicaGroup): Copy[] {
   ];
 }
 
-export function Copies({ live }: { live: Live<ReplicaGroup[]> }) {
-  const groups = live.data ?? [];
-  if (groups.length === 0) {
+export function Copies({ application }: { application: Application }) {
+  const { replica_groups: groups, gaps } = application;
+  if (groups?.length === 0) {
     return (
-      <Card title="Copies">
-        <Loaded live={live}>
-          {() => (
-            <p class="note">
-              There is no copy yet. <code>isopod cluster doctor</code> says what the nodes lack.
-            </p>
-          )}
-        </Loaded>
+      <Card title="Copies" aside={gaps.length > 0 && <Status health={STATES.unknown} />}>
+        {gaps.length === 0 && (
+          <p class="note">
+            There is no copy yet. <code>isopod cluster doctor</code> says what the nodes lack.
+          </p>
+        )}
       </Card>
     );
   }
 
-  const card = (group: ReplicaGroup) => (
+  const card = (group: ReplicaGroup, _: number, all: ReplicaGroup[]) => (
     <Card
       key={group.name}
-      title={groups.length > 1 ? `Copies of ${group.name}` : "Copies"}
-      aside={
-        <Status health={live.error ? { tone: "idle", label: "Not known" } : groupHealth(group)} />
-      }
+      title={all.length > 1 ? `Copies of ${group.name}` : "Copies"}
+      aside={<Status health={groupHealth(group)} />}
     >
-      <Loaded live={live}>
-        {() => (
-          <>
-            {group.problems.length > 0 && (
-              <ul class="card-body sentences">
-                {group.problems.map((problem) => (
-                  <li key={problem}>{plainText(problem)}</li>
-                ))}
-              </ul>
-            )}
-            <Table
-              label="Copies"
-              columns={COLUMNS}
-              rows={copiesOf(group)}
-              rowKey={({ role }) => role}
-            />
-          </>
-        )}
-      </Loaded>
+      <Table label="Copies" columns={COLUMNS} rows={copiesOf(group)} rowKey={({ role }) => role} />
     </Card>
   );
-  return <>{groups.map(card)}</>;
+  return <>{groups?.map(card)}</>;
 }

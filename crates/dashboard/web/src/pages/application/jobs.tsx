@@ -1,9 +1,8 @@
 // An application's scheduled jobs, and their runs.
 
 import type { Job, Run as JobRun } from "../../../generated/schema";
-import type { Application } from "../../api/applications";
+import { type Application, requires } from "../../api/applications";
 import { submit } from "../../api/changes";
-import { permission } from "../../api/cluster";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
 import { jobs } from "../../api/site";
@@ -54,13 +53,12 @@ const RUN_COLUMNS: Column<JobRun>[] = [
 ];
 
 function jobColumns(application: Application): Column<Job>[] {
-  const { namespace } = application;
   const run = (name: string): Action => ({
     verb: "Run",
     icon: "start",
     subject: `job ${name}`,
     warning: "It runs now, on the application's data.",
-    needs: namespace ? permission("create", { kind: "Job", namespace, name }) : undefined,
+    ...requires(application, "deployer"),
     done: `Started ${name}.`,
     run: () =>
       submit({ project: application, change: { run_job: { service: name, detach: true } } }),

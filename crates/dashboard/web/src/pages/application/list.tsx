@@ -1,10 +1,9 @@
 // The first page: every application, wherever it runs.
 
 import { type Application, useApplications } from "../../api/applications";
-import { useLive } from "../../api/live";
-import { currentRelease } from "../../api/records";
-import { useWithReplicaGroups } from "../../api/replicas";
-import { jobsOfAll, type ProjectName, projectKey } from "../../api/site";
+import { addressOf } from "../../api/proxy";
+import { type ProjectName, projectKey, segmentsOf } from "../../api/site";
+import { isShared } from "../../api/transport";
 import { Page } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
 import { type Advice, Empty, Loaded } from "../../components/states";
@@ -13,21 +12,23 @@ import { type Column, NameLink, Table, useFilter } from "../../components/table"
 import { count, formatAge, formatNumber } from "../../format";
 import { severity } from "../../health";
 import { href } from "../../router";
-import { applicationHealth, totalTraffic } from "./condition";
+import { STATES, totalTraffic } from "./condition";
 
 const NONE: Advice = {
   title: "No applications yet",
-  text: "Start a compose project in its folder, or use the Deploy page. It appears here by itself.",
+  text: isShared
+    ? "Those in which you have a role appear here once they are deployed."
+    : "Start a compose project in its folder, or use the Deploy page. It appears here by itself.",
   command: "isopod up --wait",
 };
 
-export function applicationHref({ name, namespace }: ProjectName, ...rest: string[]): string {
-  return href("applications", ...(namespace ? ["cluster", namespace] : ["engine"]), name, ...rest);
+export function applicationHref(project: ProjectName, ...rest: string[]): string {
+  return href("applications", ...segmentsOf(project), ...rest);
 }
 
-function placeOf({ name, namespace }: ProjectName): string {
+function placeOf({ name, namespace, isFoundBySite }: ProjectName): string {
   if (!namespace) return "Engine";
-  return namespace === name ? "Cluster" : `Cluster, in ${namespace}`;
+  return namespace === name || isFoundBySite ? "Cluster" : `Cluster, in ${namespace}`;
 }
 
 function trafficColumn(title: string, field: "requests" | "errors"): Column<Application> {
@@ -52,16 +53,16 @@ const COLUMNS: Column<Application>[] = [
   {
     title: "Status",
     width: "130px",
-    value: (one) => severity(applicationHealth(one)),
-    render: (one) => <Status health={applicationHealth(one)} />,
+    value: (one) => severity(STATES[one.state]),
+    render: (one) => <Status health={STATES[one.state]} />,
   },
   {
     title: "Domain",
-    value: ({ domains }) => domains[0]?.text ?? "",
+    value: ({ domains }) => domains[0]?.host ?? "",
     render: ({ domains: [first, ...others] }) =>
       first && (
         <>
-          <ExternalLink url={first.url} text={first.text} />
+          <ExternalLink {...addressOf(first)} />
           {others.length > 0 && <span class="muted"> +{others.length}</span>}
         </>
       ),
@@ -70,47 +71,33 @@ const COLUMNS: Column<Application>[] = [
   {
     title: "Release",
     width: "150px",
-    value: ({ record }) => currentRelease(record)?.author.time ?? "",
-    render({ record }) {
-      const release = currentRelease(record);
-      return (
-        release && (
-          <>
-            #{release.number} <span class="muted">{formatAge(release.author.time)}</span>
-          </>
-        )
-      );
-    },
+    value: ({ release }) => release?.time ?? "",
+    render: ({ release }) =>
+      release && (
+        <>
+          #{release.number} <span class="muted">{formatAge(release.time)}</span>
+        </>
+      ),
   },
   trafficColumn("Requests", "requests"),
   trafficColumn("Errors", "errors"),
 ];
 
-/** Adds their scheduled jobs to applications. */
-export function useWithJobs(all: Application[]): Application[] {
-  const owners = all.filter(({ services }) => services.some(({ isScheduled }) => isScheduled));
-  const jobs = useLive(owners.length > 0 ? jobsOfAll(owners) : undefined).data;
-  return all.map((one) => {
-    const own = jobs?.get(projectKey(one));
-    return { ...one, jobs: own?.data?.map(({ job }) => job), jobsError: own?.error };
-  });
-}
-
 export function ApplicationsPage() {
   const live = useApplications();
-  const all = useWithReplicaGroups(useWithJobs(live.data ?? []));
+  const all = live.data ?? [];
   const { field, matches } = useFilter("Filter applications");
   const isShown = (one: Application) =>
     matches(
       one.name,
       placeOf(one),
-      applicationHealth(one).label,
-      ...one.domains.map(({ text }) => text),
+      STATES[one.state].label,
+      ...one.domains.map(({ host }) => host),
     );
   const summary = `${count(all.length, "application")}, with the requests of the last five minutes`;
   return (
     <Page title="Applications" summary={all.length > 0 && summary} actions={field}>
-      <Loaded live={live} offline={{ ...NONE, title: "Nothing runs yet" }}>
+      <Loaded live={live} offline={isShared ? undefined : { ...NONE, title: "Nothing runs yet" }}>
         {() =>
           all.length === 0 ? (
             <Empty {...NONE} />

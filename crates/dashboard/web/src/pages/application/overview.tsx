@@ -1,33 +1,33 @@
 // An application at a glance: its problems, domains, services, copies, failed requests and volumes.
 
-import type { Application, Service } from "../../api/applications";
+import type { AppOverview, DomainHealth, ServiceHealth } from "../../../generated/schema";
+import { type Application, may, requires, shortId } from "../../api/applications";
 import { submit } from "../../api/changes";
-import { permission } from "../../api/cluster";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
-import { currentRelease, type Release, shortId } from "../../api/records";
-import { type Domain, type FailedRequest, failedRequests } from "../../api/traffic";
+import { addressOf } from "../../api/proxy";
+import { diagnosis, overview } from "../../api/site";
+import { isShared } from "../../api/transport";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
-import { Loaded } from "../../components/states";
-import { Explanation, Status } from "../../components/status";
+import { Loaded, Notice } from "../../components/states";
+import { Findings, Status } from "../../components/status";
 import { type Column, NameLink, Table } from "../../components/table";
 import { formatAge, formatNumber, formatPercent } from "../../format";
-import { severity } from "../../health";
+import { type Health, severity } from "../../health";
 import { objectHref } from "../../router";
-import { certificateHealth, domainHealth, problemsOf, totalTraffic } from "./condition";
+import { certificateHealth, domainHealth, STATES, totalTraffic } from "./condition";
 import { Copies } from "./copies";
 import { Volumes } from "./volumes";
 
-/** Each explanation runs a command, so only the first ones are shown. */
-const MAX_EXPLANATIONS = 6;
+const FAULT: Health = { tone: "bad", label: "Fault" };
 
-const DOMAIN_COLUMNS: Column<Domain>[] = [
+const DOMAIN_COLUMNS: Column<DomainHealth>[] = [
   {
     title: "Domain",
-    value: ({ text }) => text,
-    render: ({ url, text }) => <ExternalLink url={url} text={text} />,
+    value: ({ host, path }) => host + path,
+    render: (one) => <ExternalLink {...addressOf(one)} />,
   },
   { title: "Status", width: "150px", render: (one) => <Status health={domainHealth(one)} /> },
   {
@@ -35,57 +35,66 @@ const DOMAIN_COLUMNS: Column<Domain>[] = [
     width: "140px",
     render: (one) => <Status health={certificateHealth(one)} />,
   },
-  {
-    title: "Issuer",
-    render: ({ certificate }) => (typeof certificate === "object" ? certificate.issuer : ""),
-  },
+  { title: "Issuer", render: ({ certificate }) => certificate?.issuer },
   { title: "Requests", width: "104px", kind: "number", render: (one) => one.traffic?.requests },
   { title: "Errors", width: "80px", kind: "number", render: (one) => one.traffic?.errors },
 ];
 
-const SERVICE_COLUMNS: Column<Service>[] = [
-  {
-    title: "Service",
-    value: ({ name }) => name,
-    render: ({ name, object }) => <NameLink href={object && objectHref(object)} name={name} />,
-  },
-  {
-    title: "Status",
-    width: "150px",
-    value: ({ health }) => severity(health),
-    render: ({ health }) => <Status health={health} />,
-  },
-  { title: "Ready", width: "140px", render: ({ counts }) => counts?.join(" of ") },
-  { title: "Image", width: "45%", value: ({ image }) => image },
-];
+function readyCount({ instances }: ServiceHealth): number {
+  return instances.filter((instance) => instance.is_ready).length;
+}
 
-function scaleColumn(project: Application): Column<Service> {
-  const { namespace, record } = project;
+/** Returns the page of a service's first instance that is not ready, or else of its first. */
+function instanceHref({ namespace }: Application, { instances }: ServiceHealth) {
+  const name = (instances.find((instance) => !instance.is_ready) ?? instances[0])?.name;
+  if (isShared || !name) return undefined;
+  return objectHref({ kind: namespace ? "Pod" : "container", namespace, name });
+}
+
+function serviceColumns(project: Application): Column<ServiceHealth>[] {
   const scale = (name: string, replicas: number): Action => ({
     verb: "Scale",
     icon: "scale",
     subject: `service ${name}`,
     warning: "This is a release. Replicas that go lose their files outside volumes.",
-    needs: namespace ? permission("patch", { kind: "Deployment", namespace, name }) : undefined,
+    ...requires(project, "deployer"),
     amount: { label: "Replicas", initial: replicas },
     done: `Scaled ${name}.`,
     run: (amount) => submit({ project, change: { scale: { replicas: { [name]: amount } } } }),
   });
-  return {
-    title: "Actions",
-    kind: "actions",
-    width: "56px",
-    isEssential: true,
-    render({ name, isScheduled }) {
-      const service = currentRelease(record)?.services[name];
-      const isScalable = service && !service.is_job && !isScheduled;
-      return isScalable && <ActionButtons compact actions={[scale(name, service.replicas)]} />;
+  return [
+    {
+      title: "Service",
+      value: ({ name }) => name,
+      render: (one) => <NameLink href={instanceHref(project, one)} name={one.name} />,
     },
-  };
+    {
+      title: "Status",
+      width: "150px",
+      value: ({ state }) => severity(STATES[state]),
+      render: ({ state }) => <Status health={STATES[state]} />,
+    },
+    {
+      title: "Ready",
+      width: "140px",
+      render: (one) => typeof one.replicas === "number" && `${readyCount(one)} of ${one.replicas}`,
+    },
+    { title: "Image", width: "45%", value: ({ image }) => image },
+    {
+      title: "Actions",
+      kind: "actions",
+      width: "56px",
+      isEssential: true,
+      render: ({ name, replicas }) =>
+        project.release &&
+        typeof replicas === "number" && <ActionButtons compact actions={[scale(name, replicas)]} />,
+    },
+  ];
 }
 
 export function OverviewTab({ application }: { application: Application }) {
-  const { domains, services, replicaGroups } = application;
+  const { domains, services } = application;
+  const details = useLive(overview(application));
   return (
     <>
       <Readings application={application} />
@@ -96,43 +105,48 @@ export function OverviewTab({ application }: { application: Application }) {
             label="Domains"
             columns={DOMAIN_COLUMNS}
             rows={domains}
-            rowKey={({ route, text }) => route + text}
+            rowKey={({ service, url }) => service + url}
           />
         </Card>
       )}
       <Card title="Services">
         <Table
           label="Services"
-          columns={[...SERVICE_COLUMNS, scaleColumn(application)]}
+          columns={serviceColumns(application)}
           rows={services}
-          rowKey={({ name, object }) => `${name}/${object?.name}`}
+          rowKey={({ name }) => name}
           empty="It has no containers. isopod up starts it again."
         />
       </Card>
-      {replicaGroups && <Copies live={replicaGroups} />}
-      {domains.length > 0 && <FailedRequests application={application} />}
-      <Volumes application={application} />
+      <Copies application={application} />
+      {domains.length > 0 && (
+        <Card title="Last failed requests">
+          <Loaded live={details}>{(all) => <FailedRequests {...all} />}</Loaded>
+        </Card>
+      )}
+      <Card title="Volumes">
+        <Loaded live={details}>
+          {({ volumes }) => <Volumes application={application} all={volumes} />}
+        </Loaded>
+      </Card>
     </>
   );
 }
 
-function describeRelease({ commit, author }: Release): string {
-  const age = formatAge(author.time);
-  return commit ? `${shortId(commit)}, ${age}` : age;
-}
-
 function Readings({ application }: { application: Application }) {
-  const release = currentRelease(application.record);
+  const { release, services, domains, namespace } = application;
   const total = totalTraffic(application);
-  const counts = application.services.flatMap(({ counts }) => (counts ? [counts] : []));
-  const sum = (index: 0 | 1) => counts.reduce((all, one) => all + one[index], 0);
-  const unknown = application.domains.length > 0 ? "No proxy has answered" : "It has no domain";
+  const lasting = services.filter(({ replicas }) => replicas);
+  const ready = lasting.reduce((sum, one) => sum + readyCount(one), 0);
+  const desired = lasting.reduce((sum, one) => sum + (one.replicas ?? 0), 0);
+  const unknown = domains.length > 0 ? "No proxy has answered" : "It has no domain";
   const share = formatPercent(total?.requests ? total.errors / total.requests : 0);
+  const commit = release?.commit ? `${shortId(release.commit)}, ` : "";
   const readings = [
-    ["Ready", `${sum(0)} of ${sum(1)}`, application.namespace ? "pods" : "containers"],
+    ["Ready", `${ready} of ${desired}`, namespace ? "pods" : "containers"],
     ["Requests", total && formatNumber(total.requests), total ? "in five minutes" : unknown],
     ["Errors", total && formatNumber(total.errors), total ? `${share} of requests` : unknown],
-    ["Release", release?.number, release ? describeRelease(release) : "None is recorded"],
+    ["Release", release?.number, release ? commit + formatAge(release.time) : "None is recorded"],
   ] as const;
   return (
     <div class="tiles">
@@ -148,49 +162,52 @@ function Readings({ application }: { application: Application }) {
 }
 
 function Problems({ application }: { application: Application }) {
-  const problems = problemsOf(application);
+  const { name, state, faults, gaps, services } = application;
   // Containers come and go during a release, which reports its own failure.
-  if (problems.length === 0 || application.record?.transaction) return null;
+  const isShown = faults.length + gaps.length > 0 && state !== "releasing";
+  const failing = services.filter((one) => one.state === "failing").map((one) => one.name);
+  const isExplained = isShown && failing.length > 0 && may(application, "deployer");
+  const findings = useLive(isExplained ? diagnosis(application, failing) : undefined);
+  if (!isShown) return null;
+
+  const entry = (subject: string, health: Health, text: string) => (
+    <li key={`${subject}/${text}`} class="problem">
+      <span class="name">{subject}</span>
+      <div>
+        <Status health={health} />
+      </div>
+      <p>{plainText(text)}</p>
+    </li>
+  );
   return (
     <Card title="Needs attention">
       <ul class="entries">
-        {problems.map(({ subject, health, text, service }, index) => (
-          <li key={`${subject}/${health.label}/${text}`} class="problem">
-            <span class="name">{subject}</span>
-            <div>
-              <Status health={health} />
-            </div>
-            <div>
-              {text && <p>{plainText(text)}</p>}
-              {service?.object && index < MAX_EXPLANATIONS && <Explanation of={service.object} />}
-            </div>
+        {faults.map(({ service, text }) => entry(service ?? name, FAULT, text))}
+        {gaps.map((gap) => entry(name, STATES.unknown, gap))}
+        {isExplained && findings.data?.length !== 0 && (
+          <li>
+            <Findings live={findings} />
           </li>
-        ))}
+        )}
       </ul>
     </Card>
   );
 }
 
-function FailedRequests({ application: { domains, namespace } }: { application: Application }) {
-  const routes = domains.map(({ route }) => route);
-  const live = useLive(failedRequests(routes, namespace !== undefined));
-  const entry = ({ time, status, method, host, path, error }: FailedRequest, index: number) => (
-    <li key={`${time}/${index}`}>
-      <div class="entry-header">
-        <span class="badge bad">{status}</span>
-        <code>{plainText(`${method} ${host}${path}`)}</code>
-        <span class="muted">{formatAge(time)}</span>
-      </div>
-      {error && <p class="muted">{plainText(error)}</p>}
-    </li>
-  );
+function FailedRequests({ failed_requests: all, gaps }: AppOverview) {
   return (
-    <Card title="Last failed requests">
-      <Loaded live={live}>
-        {(all) =>
-          all.length === 0 ? <p class="note">None.</p> : <ul class="entries">{all.map(entry)}</ul>
-        }
-      </Loaded>
-    </Card>
+    <>
+      {gaps.length > 0 && <Notice>{gaps.join("\n")}</Notice>}
+      {all.length === 0 && <p class="note">None in the last day.</p>}
+      <ul class="entries">
+        {all.map(({ time_s, text, count }) => (
+          <li key={`${time_s}/${text}`} class="entry-header">
+            <span class="badge bad">{count} ×</span>
+            <code>{plainText(text)}</code>
+            <span class="muted">{formatAge(new Date(time_s * 1000).toISOString())}</span>
+          </li>
+        ))}
+      </ul>
+    </>
   );
 }

@@ -2,14 +2,14 @@
 
 import {
   type Application,
-  useClusterApplications,
-  useEngineApplications,
+  type ApplicationRole,
+  may,
+  requires,
+  useApplication,
 } from "../../api/applications";
 import { submit } from "../../api/changes";
-import { permission } from "../../api/cluster";
-import type { Live } from "../../api/live";
-import { useWithReplicaGroups } from "../../api/replicas";
-import { type ProjectName, projectKey } from "../../api/site";
+import type { ProjectName } from "../../api/site";
+import { isShared } from "../../api/transport";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Page, Tabs } from "../../components/layout";
 import { Empty, Loaded, NO_CLUSTER, NO_ENGINE } from "../../components/states";
@@ -17,64 +17,53 @@ import { Status } from "../../components/status";
 import { Activity } from "./activity";
 import { BackupsTab } from "./backups";
 import { CheckpointsTab } from "./checkpoints";
-import { applicationHealth } from "./condition";
+import { STATES } from "./condition";
 import { JobsTab } from "./jobs";
-import { applicationHref, useWithJobs } from "./list";
-import { LogsTab } from "./logs";
+import { ApplicationsPage, applicationHref } from "./list";
+import { LogsTab, TerminalTab } from "./logs";
 import { OverviewTab } from "./overview";
 import { ReleasesTab } from "./releases";
 import { TimelineTab } from "./timeline";
 import { VariablesTab } from "./variables";
 
-const TABS = {
-  Overview: OverviewTab,
-  Timeline: TimelineTab,
-  Releases: ReleasesTab,
-  Logs: LogsTab,
-  Variables: VariablesTab,
-  Jobs: JobsTab,
-  Checkpoints: CheckpointsTab,
-  Backups: BackupsTab,
-};
+/** Each tab's name, its content, and the role that it needs. */
+const TABS: [string, typeof OverviewTab, ApplicationRole][] = [
+  ["Overview", OverviewTab, "viewer"],
+  ["Timeline", TimelineTab, "viewer"],
+  ["Releases", ReleasesTab, "viewer"],
+  ["Logs", LogsTab, "deployer"],
+  ["Terminal", TerminalTab, "admin"],
+  ["Variables", VariablesTab, "viewer"],
+  ["Jobs", JobsTab, "viewer"],
+  ["Checkpoints", CheckpointsTab, "viewer"],
+  ["Backups", BackupsTab, "viewer"],
+];
 
-interface ApplicationPageProps {
-  project: ProjectName;
-  tab?: string;
+/** Returns the page at an address below `applications`. */
+export function applicationPageAt([place, ...rest]: string[]) {
+  const [namespace, name, tab] = place === "cluster" ? rest : [undefined, ...rest];
+  if (!name) return <ApplicationsPage />;
+  return (
+    <ApplicationPage project={{ name, namespace, isFoundBySite: place === "site" }} tab={tab} />
+  );
 }
 
-export function EngineApplicationPage(props: ApplicationPageProps) {
-  return <ApplicationPage {...props} live={useEngineApplications(props.project.name)} />;
-}
-
-export function ClusterApplicationPage(props: ApplicationPageProps) {
-  return <ApplicationPage {...props} live={useClusterApplications()} />;
-}
-
-function ApplicationPage(props: ApplicationPageProps & { live: Live<Application[]> }) {
-  const { project, tab, live } = props;
-  const matching = live.data?.filter((one) => projectKey(one) === projectKey(project));
-  const [application] = useWithReplicaGroups(useWithJobs(matching ?? []));
-  const Tab = Object.entries(TABS).find(([name]) => name.toLowerCase() === tab)?.[1] ?? OverviewTab;
+function ApplicationPage({ project, tab }: { project: ProjectName; tab?: string }) {
+  const live = useApplication(project);
+  const application = live.data?.[0];
+  const offline = project.namespace ? NO_CLUSTER : NO_ENGINE;
   return (
     <Page
       title={project.name}
       parent={["Applications", "applications"]}
-      badge={application && <Status health={applicationHealth(application)} />}
-      summary={
-        project.namespace
-          ? `On the cluster, in the namespace ${project.namespace}`
-          : "On the engine"
-      }
+      badge={application && <Status health={STATES[application.state]} />}
+      summary={application && describePlace(application)}
       actions={application && <ActionButtons actions={lifecycleActions(application)} />}
     >
-      <Loaded live={live} offline={project.namespace ? NO_CLUSTER : NO_ENGINE}>
+      <Loaded live={live} offline={isShared ? undefined : offline}>
         {() =>
           application ? (
-            <>
-              <Tabs base={applicationHref(project)} names={Object.keys(TABS)} current={tab} />
-              <Activity project={project} />
-              <Tab application={application} />
-            </>
+            <Content application={application} tab={tab} />
           ) : (
             <Empty title="This application is not here" text="It was removed, or has moved." />
           )
@@ -84,36 +73,47 @@ function ApplicationPage(props: ApplicationPageProps & { live: Live<Application[
   );
 }
 
-function lifecycleActions(application: Application): Action[] {
-  const { name, namespace, services, jobs = [], localRecord, record } = application;
-  // The application has moved off the engine. The containers left there have old data.
-  const hasMovedAway = !namespace && localRecord && !record;
-  if (hasMovedAway) return [];
+function Content({ application, tab }: { application: Application; tab?: string }) {
+  const tabs = TABS.filter(([, , role]) => may(application, role));
+  const Tab = tabs.find(([name]) => name.toLowerCase() === tab)?.[1] ?? OverviewTab;
+  return (
+    <>
+      <Tabs base={applicationHref(application)} names={tabs.map(([name]) => name)} current={tab} />
+      {may(application, "deployer") && <Activity project={application} />}
+      <Tab application={application} />
+    </>
+  );
+}
 
-  const subject = `application ${name}`;
-  const needs = namespace
-    ? permission("patch", { kind: "Deployment", namespace, name })
-    : undefined;
+function describePlace({ namespace, isFoundBySite }: Application): string {
+  if (!namespace) return "On the engine";
+  return isFoundBySite ? "On the cluster" : `On the cluster, in the namespace ${namespace}`;
+}
+
+function lifecycleActions(application: Application): Action[] {
+  const { name, namespace, services } = application;
   const lost = namespace ? " Its pods are deleted, and their files outside volumes are lost." : "";
   const changes = { start: { start: {} }, restart: { restart: {} }, stop: { stop: {} } };
   const action = (command: "start" | "restart" | "stop", verb: string, done: string): Action => ({
     verb,
     icon: command,
-    subject,
-    needs,
+    subject: `application ${name}`,
+    ...requires(application, "deployer"),
     done: `${done} ${name}.`,
     run: () => submit({ project: application, change: changes[command] }),
   });
 
-  const canStart =
-    services.some(({ counts }) => counts?.[0] === 0) || jobs.some((job) => job.is_suspended);
-  const canStop =
-    services.some(({ health }) => health.tone !== "idle") || jobs.some((job) => !job.is_suspended);
+  const canStart = services.some(
+    ({ state, replicas, instances }) =>
+      (state === "stopped" && replicas !== 0) ||
+      (replicas && !instances.some((it) => it.is_running)),
+  );
+  const canStop = services.some(({ state }) => state !== "stopped" && state !== "completed");
 
   const actions: Action[] = [];
   if (canStart) actions.push(action("start", "Start", "Started"));
   if (canStop) {
-    const hasJob = !namespace && services.some(({ health }) => health.label === "Completed");
+    const hasJob = !namespace && services.some(({ state }) => state === "completed");
     const again = hasJob ? " Its finished jobs, such as a migration, run again." : "";
     const restart = `It does not answer until its services have started again.${again}${lost}`;
     const stop = `It does not answer until you start it.${lost}`;

@@ -1,26 +1,25 @@
 // An application's releases, their commits, differences and output, and rolling back.
 
-import type { Application } from "../../api/applications";
+import type * as Schema from "../../../generated/schema";
+import { type Application, may, requires, shortId } from "../../api/applications";
 import { submit } from "../../api/changes";
-import { permission } from "../../api/cluster";
+import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
-import {
-  type ApplicationRecord,
-  type Commit,
-  currentRelease,
-  type Release,
-  type ServiceSummary,
-  shortId,
-} from "../../api/records";
-import { releaseOutput } from "../../api/site";
+import { history, releaseOutput } from "../../api/site";
 import { Changes, type FieldChange } from "../../components/changes";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
-import { Empty, Notice } from "../../components/states";
+import { Empty, Loaded, Notice } from "../../components/states";
 import { Status } from "../../components/status";
 import { useTask } from "../../components/task";
 import { count, formatAge } from "../../format";
 import type { Health } from "../../health";
+
+// The server sends these fields, which only an older record may lack.
+type ServiceSummary = Required<Schema.ServiceSummary>;
+interface Release extends Required<Omit<Schema.Release, "services">> {
+  services: Record<string, ServiceSummary>;
+}
 
 const OUTCOMES: Record<Release["outcome"], Health> = {
   pending: { tone: "busy", label: "Under way" },
@@ -63,7 +62,7 @@ function differences(old: Release | undefined, now: Release): FieldChange[] {
 }
 
 function rollbackAction(application: Application, current: Release, target: Release): Action {
-  const { name, namespace } = application;
+  const { name } = application;
   const replaced: string[] = [];
   const removed: string[] = [];
   for (const [service, now] of Object.entries(current.services)) {
@@ -86,19 +85,19 @@ function rollbackAction(application: Application, current: Release, target: Rele
     icon: "undo",
     subject: `${name} to release ${target.number}`,
     warning: sentences.filter(Boolean).join("\n"),
-    needs: namespace ? permission("patch", { kind: "Deployment", namespace, name }) : undefined,
+    ...requires(application, "deployer"),
     done: `${name} is back at release ${target.number}.`,
     run: () =>
       submit({ project: application, change: { rollback: { to: target.number, wait: true } } }),
   };
 }
 
-function CommitLine({ commit }: { commit: Commit }) {
+function CommitLine({ commit }: { commit: Schema.Commit }) {
   const changes = commit.is_modified ? ", with changes that were not committed" : "";
   return (
     <p class="commit">
-      <code title={commit.id + changes}>{shortId(commit)}</code>
-      <span>{plainText(commit.subject)}</span>
+      <code title={`${commit.id}${changes}`}>{shortId(commit)}</code>
+      <span>{plainText(commit.subject ?? "")}</span>
       {commit.author && <span class="muted">by {plainText(commit.author)}</span>}
     </p>
   );
@@ -145,25 +144,29 @@ function Output({ application, number }: { application: Application; number: num
 
 interface ReleaseEntryProps {
   application: Application;
-  record: ApplicationRecord;
+  record: Schema.App;
   release: Release;
 }
 
 function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
-  const { number, origin, outcome, author, cause, is_kept, commit, late_failure } = release;
-  const current = currentRelease(record);
-  const mayReturn = current && release !== current && is_kept && !record.transaction;
+  const { number, origin, outcome, author, cause, commit, late_failure } = release;
+  const releases = record.releases as Release[];
+  const current = releases.find((it) => it.number === record.current);
+  const isKept = record.kept?.includes(number) && application.state !== "releasing";
+  const mayReturn = current && release !== current && isKept;
 
   // Changes are shown against the latest earlier release that has not failed.
   const isBaseline = (it: Release) => it.number < number && it.outcome !== "failed";
-  const changes = differences(record.releases.filter(isBaseline).at(-1), release);
+  const changes = differences(releases.filter(isBaseline).at(-1), release);
   return (
     <li aria-label={`Release ${number}`}>
       <div class="entry-header">
         <strong>Release {number}</strong>
         <span class={`badge ${OUTCOMES[outcome].tone}`}>{OUTCOMES[outcome].label}</span>
         {late_failure && <span class="badge bad">Failed later</span>}
-        {typeof origin === "object" && <span class="tag">rollback to {origin.rollback}</span>}
+        {typeof origin === "object" && "rollback" in origin && (
+          <span class="tag">rollback to {origin.rollback}</span>
+        )}
         <span class="muted" title={author.time}>
           {formatAge(author.time)}
           {author.name && ` by ${author.name}`}
@@ -175,30 +178,30 @@ function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
       {cause && <pre class="value">{plainText(cause)}</pre>}
       {late_failure && <pre class="value">{plainText(late_failure)}</pre>}
       <Changes changes={changes} />
-      {outcome !== "pending" && <Output application={application} number={number} />}
+      {outcome !== "pending" && may(application, "deployer") && (
+        <Output application={application} number={number} />
+      )}
     </li>
   );
 }
 
 export function ReleasesTab({ application }: { application: Application }) {
-  const { record, unreadable } = application;
-  if (!record?.releases.length) {
-    const text = unreadable ?? "The server has recorded none, or you may not read its record.";
-    return <Empty title="No releases" text={text} />;
-  }
-
-  // Numbers begin again after `down`, so the key has the time too.
-  const entry = (release: Release) => (
-    <ReleaseEntry
-      key={`${release.number}/${release.author.time}`}
-      application={application}
-      record={record}
-      release={release}
-    />
-  );
-  return (
-    <Card title="Releases">
-      <ul class="entries">{record.releases.map(entry).reverse()}</ul>
-    </Card>
-  );
+  const list = (record: Schema.App | null) => {
+    if (!record?.releases.length) {
+      return <Empty title="No releases" text="The server has recorded none." />;
+    }
+    // Numbers begin again after `down`, so the key has the time too.
+    const entries = (record.releases as Release[]).map((release) => (
+      <ReleaseEntry
+        key={`${release.number}/${release.author.time}`}
+        {...{ application, record, release }}
+      />
+    ));
+    return (
+      <Card title="Releases">
+        <ul class="entries">{entries.reverse()}</ul>
+      </Card>
+    );
+  };
+  return <Loaded live={useLive(history(application))}>{list}</Loaded>;
 }

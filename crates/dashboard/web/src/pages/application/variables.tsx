@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import type { VariableSummary } from "../../../generated/schema";
-import type { Application } from "../../api/applications";
+import { type Application, may, requires } from "../../api/applications";
 import { submit as submitChange } from "../../api/changes";
 import { useLive } from "../../api/live";
 import { variables } from "../../api/site";
@@ -46,6 +46,7 @@ export function VariablesTab({ application: project }: { application: Applicatio
     icon: "delete",
     subject: `variable ${name}`,
     warning: `Its stored value is lost. ${effect}`,
+    ...requires(project, "deployer"),
     done: `Unset ${name}${when}`,
     run: () => store(name, null),
   });
@@ -61,7 +62,8 @@ export function VariablesTab({ application: project }: { application: Applicatio
     },
   ];
 
-  const releaseChoice = (
+  const mayChange = may(project, "deployer");
+  const releaseChoice = mayChange && (
     <label class="toolbar-end">
       <input type="checkbox" checked={isReleased} onChange={() => setReleased(!isReleased)} />
       Release each change at once
@@ -80,33 +82,35 @@ export function VariablesTab({ application: project }: { application: Applicatio
               empty="None. Those of the compose file and of .env are not listed."
             />
           </Card>
-          <Card title="Set a variable">
-            <form class="card-body form" autocomplete="off" onSubmit={submit}>
-              <label class="stacked">
-                Name
-                <input
-                  required
-                  pattern="[A-Za-z_]\w*"
-                  title="Letters, digits and underscores, with no digit first"
-                  value={draft.name}
-                  onInput={(event) => setDraft({ ...draft, name: event.currentTarget.value })}
-                />
-              </label>
-              <label class="stacked">
-                Value, which is not shown again
-                <textarea
-                  class="editor"
-                  rows={3}
-                  spellcheck={false}
-                  value={draft.value}
-                  onInput={(event) => setDraft({ ...draft, value: event.currentTarget.value })}
-                />
-              </label>
-              <div class="actions">
-                <button type="submit">Set variable</button>
-              </div>
-            </form>
-          </Card>
+          {mayChange && (
+            <Card title="Set a variable">
+              <form class="card-body form" autocomplete="off" onSubmit={submit}>
+                <label class="stacked">
+                  Name
+                  <input
+                    required
+                    pattern="[A-Za-z_]\w*"
+                    title="Letters, digits and underscores, with no digit first"
+                    value={draft.name}
+                    onInput={(event) => setDraft({ ...draft, name: event.currentTarget.value })}
+                  />
+                </label>
+                <label class="stacked">
+                  Value, which is not shown again
+                  <textarea
+                    class="editor"
+                    rows={3}
+                    spellcheck={false}
+                    value={draft.value}
+                    onInput={(event) => setDraft({ ...draft, value: event.currentTarget.value })}
+                  />
+                </label>
+                <div class="actions">
+                  <button type="submit">Set variable</button>
+                </div>
+              </form>
+            </Card>
+          )}
         </>
       )}
     </Loaded>
