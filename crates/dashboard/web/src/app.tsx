@@ -6,13 +6,13 @@ import { WORKLOAD_KINDS } from "./api/cluster";
 import { engineEvents } from "./api/engine";
 import { useLive } from "./api/live";
 import { type PartName, useParts } from "./api/parts";
-import { type Session, session } from "./api/session";
-import { hasStatus } from "./api/transport";
+import { identity, type Session, session } from "./api/session";
+import { pendingInvitation } from "./api/sign-in";
+import { hasStatus, isShared } from "./api/transport";
 import { Overlays } from "./components/dialog";
 import { Icon, type IconName } from "./components/icon";
 import { Empty } from "./components/states";
-import { ApplicationsPage } from "./pages/application/list";
-import { ClusterApplicationPage, EngineApplicationPage } from "./pages/application/page";
+import { applicationPageAt } from "./pages/application/page";
 import { BackupsPage, RestorePage } from "./pages/backups";
 import { CertificatesPage } from "./pages/certificates";
 import { ContainerPage } from "./pages/container";
@@ -30,17 +30,27 @@ import { RolesPage } from "./pages/roles";
 import { RoutesPage } from "./pages/routes";
 import { StorePage } from "./pages/store";
 import { KeyPage } from "./pages/store-key";
+import { AccountPage } from "./pages/team/account";
+import { AuditPage } from "./pages/team/audit";
+import { PeoplePage, PersonPage } from "./pages/team/people";
+import { AuthorizePage, SignInPage } from "./pages/team/sign-in";
 import { WorkloadPage, WorkloadsPage } from "./pages/workloads";
 import { href, useRoute } from "./router";
 import { toggleTheme, useTheme } from "./theme";
 
 /** The groups of the navigation. A page's route is also the name of its icon. */
-const NAVIGATION: [string, IconName[]][] = [
+type Navigation = [string, IconName[]][];
+
+const NAVIGATION: Navigation = [
   ["", ["applications", "deploy", "overview", "routes"]],
   ["Engine", ["containers", "images", "volumes"]],
   ["Cluster", ["nodes", "workloads", "pods", "roles"]],
   ["System", ["backups", "certificates", "store", "hosts", "plan"]],
+  ["Team", ["people", "audit"]],
 ];
+
+/** The pages that need only the site's API. The first two are for everybody. */
+const SHARED_PAGES: IconName[] = ["applications", "account", "people", "audit"];
 
 /** The parts of which one must run for a page to be listed. */
 const NEEDS: Partial<Record<IconName, PartName[]>> = {
@@ -63,12 +73,11 @@ const TITLES: Partial<Record<IconName, string>> = { roles: "Mesos roles" };
 
 function pageAt(route: string[]): ComponentChildren {
   const [section, first, second, third, fourth] = route;
-  switch (section || "applications") {
+  const page = section || "applications";
+  if (isShared ? !SHARED_PAGES.includes(page as IconName) : page === "account") return <NoPage />;
+  switch (page) {
     case "applications":
-      if (first === "engine" && second)
-        return <EngineApplicationPage project={{ name: second }} tab={third} />;
-      if (!second || !third) return <ApplicationsPage />;
-      return <ClusterApplicationPage project={{ namespace: second, name: third }} tab={fourth} />;
+      return applicationPageAt(route.slice(1));
     case "overview":
       return <OverviewPage />;
     case "routes":
@@ -109,16 +118,48 @@ function pageAt(route: string[]): ComponentChildren {
       return <HostsPage />;
     case "plan":
       return <PlanPage />;
+    case "account":
+      return <AccountPage />;
+    case "people":
+      return first ? <PersonPage name={first} /> : <PeoplePage />;
+    case "audit":
+      return <AuditPage />;
     default:
-      return (
-        <Empty icon="search" title="There is no such page" text="Choose one from the navigation." />
-      );
+      return <NoPage />;
   }
 }
 
-export function App() {
+function NoPage() {
+  return (
+    <Empty icon="search" title="There is no such page" text="Choose one from the navigation." />
+  );
+}
+
+/** The page on the site's domain. `failure` is that of a return from the provider. */
+export function SharedApp({ failure }: { failure?: Error }) {
+  const { data, error } = useLive(identity);
+  const route = useRoute();
+  if (pendingInvitation() || hasStatus(error, 401)) return <SignInPage failure={failure} />;
+  if (!data) {
+    return (
+      error && (
+        <main class="gate">
+          <Empty icon="warning" title="The site does not answer" error={error} />
+        </main>
+      )
+    );
+  }
+  if (route[0] === "authorize") return <AuthorizePage user={data} route={route} />;
+
+  const pages = data.role === "admin" ? SHARED_PAGES : SHARED_PAGES.slice(0, 2);
+  const facts = { "Signed in as": data.person };
+  return <Frame navigation={[["", pages]]} facts={facts} version={data.version} />;
+}
+
+/** The page of `isopod dashboard`. */
+export function LocalApp() {
   const { data, error } = useLive(session);
-  if (!error) return data && <Frame session={data} />;
+  if (!error) return data && <LocalFrame session={data} />;
   return (
     <main class="gate">
       {hasStatus(error, 401) ? (
@@ -140,11 +181,31 @@ export function App() {
   );
 }
 
-function Frame({ session }: { session: Session }) {
+function LocalFrame({ session }: { session: Session }) {
+  useLive(engineEvents);
+  const [current] = useRoute();
+  const parts = useParts(session);
+  const isListed = (route: IconName) =>
+    route === current || (NEEDS[route]?.some((part) => parts[part]) ?? true);
+  const navigation: Navigation = NAVIGATION.map(([group, all]) => [group, all.filter(isListed)]);
+  const facts = {
+    Engine: session.engine.replace("unix://", ""),
+    Cluster: session.cluster?.server.replace("https://", ""),
+  };
+  return <Frame navigation={navigation} facts={facts} version={session.version} />;
+}
+
+interface FrameProps {
+  navigation: Navigation;
+  /** The lines at the foot of the sidebar. */
+  facts: Record<string, string | null | undefined>;
+  version: string;
+}
+
+function Frame(props: FrameProps) {
   const route = useRoute();
   const address = href(...route);
   const main = useRef<HTMLElement>(null);
-  useLive(engineEvents);
   useEffect(() => {
     addEventListener("keydown", focusSearch);
     return () => removeEventListener("keydown", focusSearch);
@@ -160,7 +221,7 @@ function Frame({ session }: { session: Session }) {
       <button type="button" class="skip" onClick={() => main.current?.focus()}>
         Skip to the content
       </button>
-      <Sidebar session={session} current={route[0] || "applications"} />
+      <Sidebar {...props} current={route[0] || "applications"} />
       <main ref={main} tabIndex={-1}>
         <ErrorBoundary key={address}>{pageAt(route)}</ErrorBoundary>
       </main>
@@ -180,7 +241,7 @@ function focusSearch(event: KeyboardEvent): void {
   document.querySelector<HTMLElement>("input[type=search]")?.focus();
 }
 
-function Sidebar({ session, current }: { session: Session; current: string }) {
+function Sidebar({ navigation, facts, version, current }: FrameProps & { current: string }) {
   const otherTheme = useTheme() === "dark" ? "light" : "dark";
   const nav = useRef<HTMLElement>(null);
   // On a narrow screen the pages are one row that scrolls.
@@ -189,14 +250,6 @@ function Sidebar({ session, current }: { session: Session; current: string }) {
       ?.querySelector("[aria-current]")
       ?.scrollIntoView({ block: "nearest", inline: "center" });
   }, [current]);
-  const parts = useParts(session);
-  const isListed = (route: IconName) =>
-    route === current || (NEEDS[route]?.some((part) => parts[part]) ?? true);
-  const groups = NAVIGATION.map(([group, routes]) => [group, routes.filter(isListed)] as const);
-  const targets = {
-    Engine: session.engine.replace("unix://", ""),
-    Cluster: session.cluster?.server.replace("https://", ""),
-  };
   return (
     <aside class="sidebar">
       <div class="brand">
@@ -213,7 +266,7 @@ function Sidebar({ session, current }: { session: Session; current: string }) {
         </button>
       </div>
       <nav ref={nav} aria-label="Pages">
-        {groups
+        {navigation
           .filter(([, routes]) => routes.length > 0)
           .map(([group, routes]) => (
             <div key={group}>
@@ -232,16 +285,16 @@ function Sidebar({ session, current }: { session: Session; current: string }) {
           ))}
       </nav>
       <footer>
-        {Object.entries(targets).map(
-          ([name, address]) =>
-            address && (
-              <p key={name} title={address}>
-                {name} {address}
+        {Object.entries(facts).map(
+          ([name, value]) =>
+            value && (
+              <p key={name} title={value}>
+                {name} {value}
               </p>
             ),
         )}
         <p>
-          isopod {session.version} · <a href="/licenses.txt">Licences</a>
+          isopod {version} · <a href="/licenses.txt">Licences</a>
         </p>
       </footer>
     </aside>

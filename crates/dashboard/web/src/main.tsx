@@ -9,11 +9,23 @@ import "./styles/layout.css";
 import "./styles/table.css";
 import "./styles/views.css";
 import { render } from "preact";
-import { signIn } from "./api/transport";
-import { App } from "./app";
+import { arrive } from "./api/sign-in";
+import { isShared, signIn } from "./api/transport";
+import { LocalApp, SharedApp } from "./app";
 
 // A link that is pasted into an open page changes only the fragment.
-addEventListener("hashchange", () => location.hash.startsWith("#token=") && location.reload());
+addEventListener(
+  "hashchange",
+  () => /^#(token|invitation)=/.test(location.hash) && location.reload(),
+);
 
-await signIn();
-render(<App />, document.body);
+if (isShared) {
+  const failure = await arrive().then(
+    () => undefined,
+    (error: Error) => error,
+  );
+  render(<SharedApp failure={failure} />, document.body);
+} else {
+  await signIn();
+  render(<LocalApp />, document.body);
+}

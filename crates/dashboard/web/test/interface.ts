@@ -138,8 +138,10 @@ export function interfaceTests(): void {
         "Deploy",
         "Overview",
         "Backups",
+        "People",
+        "Audit",
       ]);
-      await eventually(() => menu(page).count(), 16);
+      await eventually(() => menu(page).count(), 18);
       for (const [routes, advice] of [
         [["overview", "applications"], "isopod up"],
         [["containers", "images", "volumes"], "isopod ps"],
