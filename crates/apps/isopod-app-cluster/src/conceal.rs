@@ -13,8 +13,9 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::core::Secret;
 use isopod_log_archive::Mask;
 
-use crate::compose::history::SOURCE_TYPE;
-use crate::compose::{History, document, variables};
+use crate::compose::history::{Retired, SOURCE_TYPE};
+use crate::compose::remains::Remains;
+use crate::compose::{History, document, is_outage, variables};
 
 /// The proxy's words after the path of some requests.
 const FAILING_PATH: &str = " keeps failing";
@@ -22,12 +23,14 @@ const FAILING_PATH: &str = " keeps failing";
 const RECORD_DELAY_S: i64 = 3600;
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
-/// All values that an application's pods have had since a time. Nodes store logs and failed requests
-/// unmasked, so nothing earlier of theirs may be shown.
+/// All values that an application's pods have had in some periods. Nodes store logs and failed requests
+/// unmasked, so nothing of theirs from another time may be shown.
 pub struct PastValues {
     all: Vec<StoredVariables>,
+    retired: Retired,
+    /// The start of the first period.
     pub(crate) since: Timestamp,
-    /// Whether the application has a record. Without one, no earlier value is known.
+    /// Whether the application has a record. Without one, only the periods before its `down` are known.
     pub(crate) has_record: bool,
     /// The time of the oldest release in its history.
     first_release: Option<Timestamp>,
@@ -35,19 +38,41 @@ pub struct PastValues {
 
 impl PastValues {
     /// Reads those of the application that a query selects.
-    pub(crate) async fn read(client: &Client, query: &Query) -> Result<Self> {
+    pub(crate) async fn read(client: &Client, name: &str, query: &Query) -> Result<Self> {
         // The record comes last: it gets a release's values before that release's source is deleted.
         let mut all = read(client, &query.namespace).await?;
-        let history = History::read(client, query).await?;
-        let History { application, retired, .. } = &history;
-        all.extend(retired.variables());
-
+        let History { application, mut retired, .. } = History::read(client, query).await?;
         let has_record = !application.releases.is_empty();
-        let since_s = if has_record { retired.since_s } else { Timestamp::now().seconds() + 1 };
+        let now_s = Timestamp::now().seconds();
+        if !has_record {
+            retired.since_s = now_s + 1;
+        }
+        all.extend(retired.variables());
+        match Remains::read(client, name, query).await {
+            Ok(Some(remains)) => {
+                all.extend(remains.retired.variables());
+                retired.periods.extend(remains.retired.periods);
+            }
+            Err(error) if is_outage(&error) => return Err(error),
+            // If they are damaged, only the lines from before the `down` are withheld.
+            _ => {}
+        }
+
+        let since_s = retired.periods.iter().map(|it| it[0]).fold(retired.since_s, i64::min);
         let since = Timestamp::from_nanos(i128::from(since_s) * 1_000_000_000);
         let first = application.releases.first();
         let first_release = first.and_then(|it| Timestamp::parse(&it.author.time).ok());
-        Ok(Self { all, since, has_record, first_release })
+        Ok(Self { all, retired, since, has_record, first_release })
+    }
+
+    /// Reports whether the mask has all values that pods have had from one second to another.
+    pub(crate) fn covers(&self, span_s: [i64; 2]) -> bool {
+        self.retired.covers(span_s)
+    }
+
+    /// Returns the start of the application's time before a `down`, if that is known.
+    pub(crate) fn earlier_s(&self) -> Option<i64> {
+        self.retired.periods.iter().map(|[start_s, _]| *start_s).min()
     }
 
     /// Returns a sentence if the application has had lines after `start` that may not be shown.
@@ -152,6 +177,20 @@ mod tests {
     use isopod_diagnosis::Problem;
 
     use super::*;
+
+    #[test]
+    fn lines_that_cannot_be_masked_are_a_gap() {
+        let at = |seconds: i64| Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000);
+        let (all, retired) = Default::default();
+        let first_release = Some(at(0));
+        let mut values =
+            PastValues { all, retired, since: at(7200), has_record: true, first_release };
+        assert!(values.gap(None).unwrap().contains("before 1970-01-01T02:00:00Z are withheld"));
+        assert_eq!(values.gap(Some(at(7200))), None);
+
+        values.since = at(RECORD_DELAY_S);
+        assert_eq!(values.gap(None), None);
+    }
 
     #[tokio::test]
     async fn a_log_is_withheld_if_the_cluster_cannot_be_asked() {

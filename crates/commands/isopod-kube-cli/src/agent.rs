@@ -201,7 +201,8 @@ pub(crate) fn options(flags: &Parsed) -> Result<Options> {
     options.ingress_socket =
         Some(data.join(crate::network::INGRESS_DIRECTORY).join(isopod_kube_addons::INGRESS_SOCKET));
     options.engine_data_root = Some(engine_data_root());
-    options.engine_endpoint = engine_endpoint().ok();
+    options.engine_endpoint =
+        engine_endpoint().ok().filter(|_| !flags.given("container-runtime-endpoint"));
     options.node_ips = node_ips;
     options.external_ips = process::addresses(flags, "node-external-ip")?;
     options.internal_names = process::split(flags, "node-internal-dns");

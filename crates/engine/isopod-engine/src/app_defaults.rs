@@ -42,6 +42,15 @@ pub(crate) fn returns_at_boot(data_root: &Path, container: &Record) -> bool {
         && !is_halted(data_root, &container.config.labels)
 }
 
+/// Reports whether a container has a port, a domain or a health check, and so is no one-time task.
+pub(crate) fn is_server(data_root: &Path, container: &Record) -> bool {
+    let Ok(Some(application)) = server_application(data_root, container) else { return false };
+    let release = application.current_release();
+    let service = release.and_then(|it| it.services.get(label(container, SERVICE_LABEL)));
+    container.config.healthcheck.is_some()
+        || service.is_some_and(|it| it.policy.kind == ServiceKind::Server)
+}
+
 /// Reports whether the compose file asks for no restarts. Docker's API has one value for that and for silence.
 fn declines_restarts(container: &Record) -> bool {
     let definition = container.host.annotations.get(DEFINITION);

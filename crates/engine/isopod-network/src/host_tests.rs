@@ -113,9 +113,12 @@ fn a_closed_namespace_reaches_only_the_dns_of_the_metadata_address() {
         // This namespace has only its loopback interface, on which the mocks listen.
         let container = Namespace::new().expect("a namespace");
         let outcome = container.run(|| {
-            shell("ip address add 169.254.169.254/32 dev lo; ip address add fd00:ec2::254/128 dev lo nodad");
-            let addresses = ["169.254.169.254:80", "[fd00:ec2::254]:80", "169.254.169.254:53", "127.0.0.1:80"];
-            let _mocks = addresses.map(|it| TcpListener::bind(it).expect("a mock"));
+            // The replies must go to another address, or the rules would refuse them too.
+            shell("ip route add local 169.254.169.254 dev lo src 127.0.0.1");
+            shell("ip route add local fd00:ec2::254 dev lo src ::1");
+            let addresses =
+                ["169.254.169.254:80", "[fd00:ec2::254]:80", "169.254.169.254:53", "127.0.0.1:80"];
+            let _mocks = ["[::]:80", "[::]:53"].map(|it| TcpListener::bind(it).expect("a mock"));
             let reached = || addresses.map(|it| TcpStream::connect(it).is_ok());
 
             assert_eq!(reached(), [true; 4]);

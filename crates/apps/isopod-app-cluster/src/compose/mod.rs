@@ -14,7 +14,7 @@ mod model;
 pub(super) mod placement;
 pub(super) mod pushes;
 pub(super) mod release;
-mod remains;
+pub(super) mod remains;
 pub(super) mod removal;
 mod request;
 mod review;

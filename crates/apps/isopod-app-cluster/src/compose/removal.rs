@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use isopod_app::Application;
 use isopod_app_service::consent;
+use isopod_base::times::Timestamp;
 use isopod_command::Parsed;
 use isopod_compose::{Node, Project};
 use isopod_kube_client::{Client, Object, Query, Resource};
@@ -17,7 +18,7 @@ use serde_json::Value;
 
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
-use super::history::History;
+use super::history::{History, values_until_now};
 use super::remains::Remains;
 use super::review::{settle, with_remains};
 use super::trash::{Doomed, Entry};
@@ -263,9 +264,12 @@ async fn leave_remains(
     deleted: &[Value],
 ) -> Result<()> {
     let deployed = Deployed::read(client, whole).await?;
-    let mut sources = match Remains::read(client, &project.name, whole).await {
-        Ok(Some(earlier)) if deployed.controllers.is_empty() => earlier.sources,
+    let earlier = match Remains::read(client, &project.name, whole).await {
         Err(error) if super::is_outage(&error) => return Err(error),
+        earlier => earlier.ok().flatten(),
+    };
+    let mut sources = match &earlier {
+        Some(earlier) if deployed.controllers.is_empty() => earlier.sources.clone(),
         _ => data::written_sources(project, &deployed),
     };
     sources
@@ -277,7 +281,10 @@ async fn leave_remains(
     if sources.is_empty() && deployed.claims.len() == deleted.len() && lacks_variables {
         return Remains::delete(client, &project.name, whole).await;
     }
-    Remains::new(record, sources).save(client, &project.name, whole).await
+
+    let mut retired = earlier.map(|it| it.retired).unwrap_or_default();
+    retired.merge(values_until_now(client, whole).await?, Timestamp::now().seconds());
+    Remains { retired, ..Remains::new(record, sources) }.save(client, &project.name, whole).await
 }
 
 /// Returns why `down --volumes` keeps a claim of the project. Compose deletes the volumes that the

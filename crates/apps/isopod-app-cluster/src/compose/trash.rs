@@ -283,7 +283,8 @@ async fn list_stores(client: &Client, query: &Query) -> Result<Vec<Value>> {
     let mut stores = Vec::new();
     for resource in STORES {
         for mut object in client.list(&resource, query).await? {
-            let lasting = ["name", "labels", "annotations"];
+            // A record's creation is the start of the logs that it can mask.
+            let lasting = ["name", "labels", "annotations", "creationTimestamp"];
             object["metadata"] =
                 Value::from_iter(lasting.map(|key| (key, object["metadata"][key].clone())));
             object["apiVersion"] = "v1".into();

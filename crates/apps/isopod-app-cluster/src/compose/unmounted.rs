@@ -2,18 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use futures_util::future::join_all;
-use isopod_app::{Loss, parent_of};
+use isopod_app::{Loss, LossClass, parent_of};
 use isopod_docker_types::{FilesystemChange, change_kind};
-use isopod_kube_client::{Client, Object, Query, Resource};
+use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_types::core::Node;
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_transaction::review;
 use serde_json::Value;
 
 use super::{of_services, warn};
 use crate::logs::ask_node;
+
+/// The time in which a node answers again, or the cluster finds it lost.
+const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns the losses of ending the pods that a query selects. A preview has none.
 pub(crate) async fn losses(
@@ -27,21 +32,25 @@ pub(crate) async fn losses(
     let running = Query { fields: "status.phase=Running".into(), ..query.clone() };
     let mut pods = client.list(&Resource::PODS, &running).await?;
     pods.retain(|pod| !pod.is_terminating());
-    let answers = join_all(pods.iter().map(|pod| data_of(client, pod))).await;
+    let answers = join_all(pods.iter().map(|pod| examine(client, pod))).await;
 
     let mut by_service = BTreeMap::<String, BTreeSet<PathBuf>>::new();
+    let mut losses = BTreeSet::new();
     for (pod, answer) in pods.iter().zip(answers) {
         let service = pod.label(WORKLOAD_LABEL).unwrap_or(pod.name());
         match answer {
             Ok(data) if data.is_empty() => {}
             Ok(data) => by_service.entry(service.to_owned()).or_default().extend(data),
-            // The cluster itself replaces the pods of a node that does not answer.
             Err(error) => {
-                warn(format!("cannot look for data outside the volumes of {service}: {error:#}"))
+                let text = format!(
+                    "{service} may have data in no volume, and its node does not say: {error:#}"
+                );
+                losses.insert(Loss::new(LossClass::Abandon, service, text));
             }
         }
     }
-    Ok(by_service.iter().map(review::unmounted_data).collect())
+    losses.extend(by_service.iter().map(review::unmounted_data));
+    Ok(losses)
 }
 
 /// Returns the losses of ending the pods of some services, by the names of their objects.
@@ -63,6 +72,40 @@ pub(crate) fn refuse(losses: &BTreeSet<Loss>, alternative: &str) -> Result<()> {
         Some(loss) => bail!(review::refusal(loss, alternative)),
         None => Ok(()),
     }
+}
+
+/// Returns a pod's data, or with a warning none if that cannot be known: the user may not ask nodes, the
+/// node is not isopod's, or it is lost, so that the cluster itself replaces the pod.
+async fn examine(client: &Client, pod: &Value) -> Result<BTreeSet<PathBuf>> {
+    let began = Instant::now();
+    loop {
+        let error = match data_of(client, pod).await {
+            Ok(data) => return Ok(data),
+            Err(error) => error,
+        };
+        let code = error.downcast_ref::<isopod_kube_client::Error>().map(|it| it.code());
+        if matches!(code, Some(403 | 404))
+            || is_lost(client, pod["spec"]["nodeName"].text()).await?
+        {
+            warn(format!("cannot look for data outside the volumes of {}: {error:#}", pod.name()));
+            return Ok(BTreeSet::new());
+        }
+        if began.elapsed() > NODE_PATIENCE {
+            return Err(error);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn is_lost(client: &Client, name: &str) -> Result<bool> {
+    let Some(node) = client.find(&Resource::NODES, &Key::new("", name)).await? else {
+        return Ok(true);
+    };
+    let list =
+        |pointer: &str| node.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+    let is_ready =
+        list("/status/conditions").any(|it| it["type"] == "Ready" && it["status"] == "True");
+    Ok(!is_ready || list("/spec/taints").any(|it| it["key"] == Node::SILENT_TAINT))
 }
 
 async fn data_of(client: &Client, pod: &Value) -> Result<BTreeSet<PathBuf>> {

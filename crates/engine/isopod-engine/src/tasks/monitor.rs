@@ -1,7 +1,7 @@
 //! Watches a running container's supervisor, and handles the container's exit.
 
 use super::TaskService;
-use super::recovery::HOST_SHUT_DOWN;
+use super::recovery::RETURNS_AT_BOOT;
 use super::supervisors::{Replaced, reap};
 use crate::Status;
 use crate::app_defaults::returns_at_boot;
@@ -130,7 +130,7 @@ impl TaskService {
                         .into();
             }
             if returns {
-                state.error = HOST_SHUT_DOWN.into();
+                state.error = RETURNS_AT_BOOT.into();
             }
             if restart.is_some() {
                 state.restart_count += 1;

@@ -4,7 +4,7 @@
 use super::TaskService;
 use super::restart::{BOOT_RETRIES, wants_restart};
 use super::supervisors::{Replaced, recorded_exit, subscribe};
-use crate::app_defaults::returns_at_boot;
+use crate::app_defaults::{is_server, returns_at_boot};
 use crate::app_holds::is_halted;
 use crate::background::blocking;
 use crate::container_store::{Container, Record};
@@ -19,8 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
 
-/// The reason for an exit that nobody saw, and for that of a service which returns at boot.
-pub(super) const HOST_SHUT_DOWN: &str = "the host shut down while the container was running";
+/// The reason for an exit that nobody saw.
+const HOST_SHUT_DOWN: &str = "the host shut down while the container was running";
+/// The reason that makes the next engine start a service of a server's application.
+pub(super) const RETURNS_AT_BOOT: &str = "the host shut down, and the service returns at boot";
 
 impl TaskService {
     /// Reconciles the records with the host, then starts the containers whose policy wants that.
@@ -208,6 +210,9 @@ impl TaskService {
         let record = container.record();
         if record.state.status.is_alive() {
             tracing::warn!(container = %container.id, reason, "the container no longer runs");
+            let returns =
+                reason == HOST_SHUT_DOWN && returns_at_boot(&self.config.data_root, &record);
+            let reason = if returns { RETURNS_AT_BOOT } else { reason };
             let record = container.change(|record| {
                 record.state.status = Status::Exited;
                 record.state.pid = 0;
@@ -250,9 +255,9 @@ impl TaskService {
                 };
             let returns = !wanted
                 && state.status == Status::Exited
-                && state.error == HOST_SHUT_DOWN
+                && state.error == RETURNS_AT_BOOT
                 && returns_at_boot(&self.config.data_root, &record);
-            if returns {
+            if returns && is_server(&self.config.data_root, &record) {
                 lock(&container.restart).boot_retries = BOOT_RETRIES;
             }
             if wanted || returns {

@@ -39,6 +39,7 @@ services:
   web:
     <<: *box
     command: sh -c 'echo start >>/tmp/starts; [ $$(wc -l </tmp/starts) != 2 ] && exec sleep 9999'
+    healthcheck: {test: "true", interval: 300ms}
     depends_on: {migrate: {condition: service_completed_successfully}}
   migrate: {<<: *box, command: echo migrated}
   stopped: *box

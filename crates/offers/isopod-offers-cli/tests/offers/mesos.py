@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import os
 import queue
 import socket
 import subprocess
@@ -122,7 +123,11 @@ class Framework:
         """Returns the next valid offer that fits, and declines the others."""
         while True:
             for offer in self.event("OFFERS")["offers"]:
+                # Only root may read the state.
+                user = os.geteuid()
+                os.seteuid(0)
                 frameworks = operate("GET_FRAMEWORKS")["frameworks"]
+                os.seteuid(user)
                 if fits(offer) and any(offer["id"] == own["id"] for it in frameworks for own in it["offers"]):
                     return offer
                 self.call("DECLINE", {"offer_ids": [offer["id"]], "filters": {"refuse_seconds": 0}})

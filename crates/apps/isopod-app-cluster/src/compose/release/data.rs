@@ -9,11 +9,14 @@ use anyhow::{Context, Result, anyhow};
 use isopod_app_service::data::{self, NOT_BEGUN};
 use isopod_app_service::{self as service, Deployment, Proposal, RollbackRequest, StepResult};
 use isopod_client::api::apps::{self, Application, Origin, ReleaseBackup};
-use isopod_kube_client::{Client, Query};
+use isopod_kube_client::{Client, Object, Query};
 use isopod_transaction::history::rollback_target;
+use isopod_transaction::review;
 
 use super::super::history::{History, Services};
+use super::super::review::settle;
 use super::super::rollout::Options;
+use super::super::volumes;
 use super::data_job::{self, Action};
 use super::planning::Planner;
 use super::site::{self, ClusterSite};
@@ -83,6 +86,14 @@ pub(super) async fn propose(
     options: &Options,
     DataRollback { number, backup_id, base: _, accepted }: DataRollback<'_>,
 ) -> Result<Proposal<Services, Task>> {
+    // The trash cannot keep what a restore replaces in replicated volumes.
+    let History { application, query, .. } = &*site.history;
+    let mut claims = volumes::Deployed::read(client, query).await?.claims;
+    claims.retain(|claim| claim["spec"]["storageClassName"] == isopod_kube_replicas::CLASS);
+    let deleted = claims.iter().map(|claim| claim.name().to_owned()).collect();
+    let removal = review::Removal { deleted, ..review::Removal::default() };
+    settle(&application.name, review::removal(application, &removal), &mut accepted.clone())?;
+
     let request = RollbackRequest { to: Some(number), services: &[], restores_data: true };
     let plan = service::plan_rollback(site, &site.history.application, request).await?;
     let rollback = Rollback {

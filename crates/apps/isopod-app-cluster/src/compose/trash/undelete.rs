@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use isopod_app::{Application, Outcome};
+use isopod_base::times::Timestamp;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_operations::objects;
@@ -18,6 +19,7 @@ use serde_json::Value;
 
 use super::{Doomed, Entry, OBJECT_TYPE, STORES, erase, parts_of};
 use crate::Deployed;
+use crate::compose::history::{Retired, values_until, values_until_now};
 use crate::compose::release::Request;
 use crate::compose::remains::Remains;
 use crate::compose::review::settle;
@@ -83,7 +85,14 @@ impl Deployed {
             }
         }
         let is_running = !volumes::Deployed::read(client, query).await?.controllers.is_empty();
-        settle(name, review::undeletion(name, is_running, &replaced), &mut accepted)?;
+        let mut losses = review::undeletion(name, is_running, &replaced);
+        losses.extend(Box::pin(crate::compose::unmounted::losses(client, name, query)).await?);
+        settle(name, losses, &mut accepted)?;
+
+        let mut past_values = values_until_now(client, query).await?;
+        if let Ok(time) = Timestamp::parse(&entry.author.time) {
+            past_values.merge(values_until(&stores, time), Timestamp::now().seconds());
+        }
 
         let doomed = Doomed { claims: &claims, nodes: &entry.nodes };
         let id = isopod_trash::new_id();
@@ -116,7 +125,7 @@ impl Deployed {
         } else {
             self.erase_entry(&present).await?;
         }
-        let release = close_transaction(client, query).await?;
+        let release = resume_record(client, query, past_values).await?;
         Ok(release.filter(|_| !entry.running.is_empty()))
     }
 
@@ -226,14 +235,17 @@ async fn claims_in_the_way(client: &Client, entry: &Entry) -> Result<Vec<Value>>
 }
 
 /// Ends the release that was under way in a restored record, and returns the one that ran. That of a
-/// `rollback --data` would otherwise replace the data again.
-async fn close_transaction(client: &Client, query: &Query) -> Result<Option<u64>> {
+/// `rollback --data` would otherwise replace the data again. The record gets the values to mask in earlier logs.
+async fn resume_record(client: &Client, query: &Query, past: Retired) -> Result<Option<u64>> {
     let history = History::read(client, query).await;
     let mut history = history.context("the data is back, but its record cannot be read")?;
     if history.application.transaction.take().is_some() {
         let open =
             history.application.releases.iter_mut().filter(|it| it.outcome == Outcome::Pending);
         open.for_each(|release| release.outcome = Outcome::Failed);
+    }
+    if !history.application.releases.is_empty() {
+        history.retired.merge(past, Timestamp::now().seconds());
         history.save(client).await?;
     }
     Ok(history.application.current)
