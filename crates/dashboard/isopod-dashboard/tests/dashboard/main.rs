@@ -28,12 +28,23 @@ fn the_page_passes_the_type_checker_and_the_linter() -> Result<()> {
     npm_run("the page's checks", "check", &[])
 }
 
-fn browser_tests(variables: &[(&str, &str)]) -> Result<()> {
+fn in_a_browser(script: &str, variables: &[(&str, &str)]) -> Result<()> {
     if !is_root() || peer("chromium").is_none() || peer("busybox").is_none() {
         skip("browser tests", "needs root, chromium and busybox-static");
         return Ok(());
     }
-    npm_run("browser tests", "test", variables)
+    npm_run("browser tests", script, variables)
+}
+
+fn browser_tests(variables: &[(&str, &str)]) -> Result<()> {
+    in_a_browser("test", variables)
+}
+
+/// Runs `web/test/team.test.ts` on one of its sites.
+fn team_tests(site: &str) -> Result<()> {
+    let client = isopod_testkit::small_client();
+    let client = client.to_string_lossy();
+    in_a_browser("test-team", &[("TEAM_SITE", site), ("ISOPOD_REMOTE_BIN", &client)])
 }
 
 #[test]
@@ -41,7 +52,44 @@ fn the_page_works_in_a_browser() -> Result<()> {
     browser_tests(&[])
 }
 
+#[test]
+fn a_team_signs_in_and_works_in_a_browser() -> Result<()> {
+    team_tests("server")
+}
+
+mod peers {
+    use isopod_testkit::{peer, skip};
+
+    #[test]
+    fn a_browser_signs_in_through_gitea() -> anyhow::Result<()> {
+        if std::env::var_os("ISOPOD_GITEA").is_none() {
+            skip("gitea", "needs ISOPOD_GITEA: run scripts/test --peers");
+            return Ok(());
+        }
+        super::team_tests("provider")
+    }
+
+    #[test]
+    fn a_browser_uses_a_registry_git_hosts_sftp_and_s3() -> anyhow::Result<()> {
+        if peer("weed").is_none() {
+            skip("remotes", "needs SeaweedFS: run scripts/test --peers");
+            return Ok(());
+        }
+        super::browser_tests(&[("DASHBOARD_REMOTES", "1"), ("DASHBOARD_TEST", "a remote")])
+    }
+}
+
 mod long {
+    #[test]
+    fn a_teams_browsers_work_through_another_server_of_a_cluster() -> anyhow::Result<()> {
+        super::team_tests("cluster")
+    }
+
+    #[test]
+    fn a_teams_browsers_sign_in_to_a_recovered_server() -> anyhow::Result<()> {
+        super::team_tests("recovered")
+    }
+
     #[test]
     fn a_user_deploys_repairs_and_restores_in_a_browser() -> anyhow::Result<()> {
         super::browser_tests(&[("DASHBOARD_LONG", "1"), ("DASHBOARD_TEST", "deployed")])
