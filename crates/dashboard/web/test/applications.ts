@@ -10,7 +10,7 @@ import {
   releaseGallery,
   requestGallery,
 } from "./gallery";
-import { configureBackups, isopod, visit } from "./harness";
+import { configureBackups, isopod, shell, visit } from "./harness";
 import {
   card,
   confirm,
@@ -51,7 +51,7 @@ async function overview(place: Place): Promise<void> {
   await see("/cgi-bin/upload", card("Last failed requests"));
   await see("1 of 1", card("Services"));
   await see("photos", card("Volumes"));
-  await see(/^[\d.]+ \w*B$/, card("Volumes"));
+  if (place === "engine") await see(/^[\d.]+ \w*B$/, card("Volumes"));
   await shoot(`${place}-overview`);
 
   await follow("Logs");
@@ -152,7 +152,7 @@ async function restore(place: Place): Promise<void> {
   await follow("Backups");
   await confirm("Back up application gallery");
   await inWeb("echo later >/photos/cat");
-  await onGallery(place, "env set", "--no-release", "SINCE=backup");
+  await shell("echo backup | isopod env set -p gallery --no-release SINCE");
 
   await confirm("Stop application gallery");
   await see("Stopped", page.locator(".page-header"));

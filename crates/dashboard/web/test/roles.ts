@@ -5,7 +5,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import http from "node:http";
 import type { AppHealth, Role } from "../generated/schema";
 import type { Place } from "./gallery";
-import { isopod } from "./harness";
+import { isopod, shell } from "./harness";
 import { scenario } from "./user";
 
 const DIRECTORY = "/run/vault";
@@ -59,7 +59,7 @@ async function deploy(place: Place): Promise<void> {
   await writeFile(`${DIRECTORY}/compose.yaml`, JSON.stringify(project));
 
   const flag = `--cluster=${place === "cluster"}`;
-  await isopod("env", "set", "--project-name=vault", flag, "--no-release", `TOKEN=${TOKEN}`);
+  await shell(`printf ${TOKEN} | isopod env set -p vault ${flag} --no-release TOKEN`);
   await isopod("up", "--wait", flag, DIRECTORY);
 }
 
