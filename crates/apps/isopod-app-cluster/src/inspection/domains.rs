@@ -26,11 +26,12 @@ use crate::logs::ask_node;
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Deployed {
-    /// Returns its routes, and their faults.
-    pub async fn domains(&self) -> Result<(Vec<DomainHealth>, Vec<HealthFault>)> {
+    /// Returns its routes, their faults, and a sentence for each node whose share of them is missing.
+    pub async fn domains(&self) -> Result<(Vec<DomainHealth>, Vec<HealthFault>, Vec<String>)> {
         let client = self.client();
         let ingresses: Vec<Ingress> = objects::list(client, &self.query).await?;
-        let reported = if ingresses.is_empty() { Vec::new() } else { all_routes(client).await? };
+        let (reported, gaps) =
+            if ingresses.is_empty() { Default::default() } else { all_routes(client).await? };
 
         let (mut domains, mut faults) = (Vec::new(), Vec::new());
         for ingress in &ingresses {
@@ -57,7 +58,7 @@ impl Deployed {
             }
         }
         faults.dedup();
-        Ok((domains, faults))
+        Ok((domains, faults, gaps))
     }
 
     /// Returns the worst fault that a node has seen, in the words of the engine's proxy.
@@ -83,18 +84,34 @@ impl Deployed {
     }
 }
 
-/// Returns the routes of each node that answers. Those of another Kubernetes have none to report.
-async fn all_routes(client: &Client) -> Result<Vec<RouteOverview>> {
+/// Returns the routes of all nodes that are ready, and a sentence for each that does not answer.
+async fn all_routes(client: &Client) -> Result<(Vec<RouteOverview>, Vec<String>)> {
     let question = serde_json::to_string(&IngressQuestion::Routes)?;
     let route = format!("ingress{}", query(&[("question", &question)]));
-    let ask = async |node: &Node| {
+    let ask = async |node: &Node| -> Result<Overview> {
         let answer = tokio::time::timeout(NODE_TIMEOUT, ask_node(client, &node.name, &route));
-        serde_json::from_slice::<Overview>(&answer.await.ok()?.ok()?).ok()
+        Ok(serde_json::from_slice(&answer.await??)?)
     };
 
-    let nodes = if_allowed(Node::list(client).await)?;
-    let answers = join_all(nodes.iter().filter(|it| it.ready && !it.simulated).map(ask)).await;
-    Ok(answers.into_iter().flatten().flat_map(|overview| overview.routes).collect())
+    let mut nodes = if_allowed(Node::list(client).await)?;
+    nodes.retain(|node| node.ready && !node.simulated);
+    let answers = join_all(nodes.iter().map(ask)).await;
+    Ok(unite(nodes.iter().map(|node| node.name.as_str()).zip(answers)))
+}
+
+fn unite<'a>(
+    answers: impl IntoIterator<Item = (&'a str, Result<Overview>)>,
+) -> (Vec<RouteOverview>, Vec<String>) {
+    let (mut routes, mut gaps) = (Vec::new(), Vec::new());
+    for (node, answer) in answers {
+        match answer {
+            Ok(overview) => routes.extend(overview.routes),
+            // Another Kubernetes has no such proxy, and its user need not have the right to ask.
+            Err(error) if matches!(error.downcast_ref().map(Error::code), Some(403 | 404)) => {}
+            Err(error) => gaps.push(format!("the proxy on {node} does not answer: {error:#}")),
+        }
+    }
+    (routes, gaps)
 }
 
 fn total(shares: &[&RouteOverview]) -> Option<Traffic> {
@@ -155,5 +172,18 @@ fn if_allowed<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
     match answer {
         Err(error) if error.code() == 403 => Ok(T::default()),
         answer => answer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_node_is_a_gap() {
+        let overview = Overview { routes: vec![RouteOverview::default()], ..Overview::default() };
+        let (routes, gaps) = unite([("a", Ok(overview)), ("b", Err(anyhow::anyhow!("refused")))]);
+        assert_eq!(routes.len(), 1);
+        assert_eq!(gaps, ["the proxy on b does not answer: refused"]);
     }
 }

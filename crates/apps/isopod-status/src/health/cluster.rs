@@ -61,9 +61,10 @@ async fn judge(deployed: &Deployed, mut health: AppHealth) -> Result<AppHealth> 
 
     // The domains of an application that was stopped on purpose are not meant to answer.
     let is_active = is_active(&health.services);
-    let (domains, faults) = deployed.domains().await?;
+    let (domains, faults, gaps) = deployed.domains().await?;
     if is_active || !health.faults.is_empty() {
         health.faults.extend(faults);
+        health.gaps.extend(gaps);
     }
     let is_down = domains.iter().flat_map(|it| &it.traffic).any(|traffic| traffic.is_down);
     health.domains = domains;
