@@ -226,7 +226,7 @@ impl Deployed {
 
     /// Returns the values that its nodes may have stored.
     pub async fn past_values(&self) -> Result<PastValues> {
-        PastValues::read(&self.connection.client, &self.query).await
+        PastValues::read(&self.connection.client, &self.name, &self.query).await
     }
 
     /// Returns the stored variables, with their values.

@@ -20,7 +20,7 @@ use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_operations::simulate::SIMULATED;
 use isopod_kube_workload::{label_value, object_name};
-use isopod_log_archive::{Line, Selection, header};
+use isopod_log_archive::{CUT_NOTICE, Line, Selection, header};
 
 use super::compose::warn;
 use super::{Deployed, PastValues};
@@ -142,13 +142,19 @@ pub async fn read(
 
     let names = BTreeMap::from_iter(services.iter().map(|name| (object_name(name), name)));
     let mut text = Vec::new();
-    for line in isopod_log_archive::parse(&stored)? {
+    // The nodes have left out the stored lines before `since`, so earlier ones are those of present pods.
+    let is_shown = |line: &Line<'_>| line.time < values.since || can_be_masked(line, values);
+    for line in isopod_log_archive::parse(&stored)?.into_iter().filter(is_shown) {
         let service = names.get(line.service).map_or(line.service, |name| name.as_str());
         let stream = if line.is_stderr { "stderr" } else { "stdout" };
         write!(text, "{}{} {stream} ", header(service, line.container), line.time.rfc3339_nanos())?;
         text.extend([line.text, b"\n"].concat());
     }
     Ok((text, gaps))
+}
+
+fn can_be_masked(line: &Line<'_>, values: &PastValues) -> bool {
+    values.covers([line.time.seconds(); 2]) || line.text == CUT_NOTICE.as_bytes()
 }
 
 /// Returns the nodes' answers to a query, and a sentence for each node that gave none.
@@ -198,7 +204,7 @@ pub(crate) async fn ask_node(client: &Client, node: &str, route: &str) -> Result
 /// Prints the lines that have left the pods' own logs, which their nodes keep.
 async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Range) -> Result<()> {
     let values = match deployed.past_values().await {
-        Ok(values) if values.has_record => values,
+        Ok(values) if values.has_record || values.earlier_s().is_some() => values,
         other => {
             let cause = other.map_or_else(|it| format!("{it:#}"), |_| NO_RECORD.to_owned());
             warn(format!("the logs of removed pods are withheld: {cause}"));
@@ -214,12 +220,12 @@ async fn print_stored(deployed: &Deployed, request: &LogRequest<'_>, range: Rang
 
     let selection = Selection {
         services: request.services.iter().map(|service| object_name(service)).collect(),
-        // A node with an older isopod sends the earlier lines too.
-        since: range.since.max(Some(values.since)),
+        since: range.since,
         until: None,
         tail: range.tail.and_then(|count| count.try_into().ok()),
     };
     let mut lines = isopod_log_archive::parse(&stored)?;
+    lines.retain(|line| can_be_masked(line, &values));
     selection.apply(&mut lines);
 
     let width = lines.iter().map(|line| line.container.len()).max();

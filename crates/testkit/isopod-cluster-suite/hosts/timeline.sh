@@ -55,6 +55,11 @@ said() {
     on "$host" isopod "$@" --project-name shop | grep -o 'token is.*' | sort | uniq -c | sed 's/^ *//'
 }
 
+# await_tokens COUNT: waits until a search on the host a finds so many lines about the token, and counts them.
+await_tokens() {
+    patiently "[ \$(env -u KUBECONFIG on a isopod logs -p shop --grep token | wc -l) -ge $1 ]" >&2 && said a logs --grep token
+}
+
 # order HOST COUNT
 order() {
     for number in $(seq "$2"); do

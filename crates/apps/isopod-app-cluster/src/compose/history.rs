@@ -20,7 +20,7 @@ use isopod_transaction::history::{self, Healths};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::retired::Retired;
+pub(crate) use self::retired::Retired;
 use super::document::{self, Slot};
 use super::model::identity;
 pub(crate) use super::model::{ServiceRelease, Services, summarize};
@@ -397,6 +397,31 @@ pub(crate) async fn all_records(client: &Client) -> Result<Vec<Result<Applicatio
         .iter()
         .map(|secret| decode_record(secret).map_err(|error| format!("{error:#}")))
         .collect())
+}
+
+/// Returns the values that the pods of a record have had up to a time, from the project's Secrets. It has
+/// none if there is no record, or if it or a source is damaged.
+pub(super) fn values_until(stores: &[Value], time: Timestamp) -> Retired {
+    let of_type = |kind: &'static str| stores.iter().filter(move |it| it["type"] == kind);
+    let read = || {
+        let secret = Secret::from_json(of_type(RECORD_TYPE).next()?).ok()?;
+        let Record { application, retired, .. } = document::decode(&secret).ok()?;
+        let mut retired = retired.unwrap_or_else(|| Retired::unknown(&application));
+        retired.since_s = retired.since_s.max(secret.metadata.creation_timestamp?.seconds());
+
+        let mut in_use = Vec::new();
+        for source in of_type(SOURCE_TYPE) {
+            in_use
+                .extend(document::decode::<Source>(&Secret::from_json(source).ok()?).ok()?.stored);
+        }
+        Some(retired.close(in_use, time.seconds()))
+    };
+    read().unwrap_or_default()
+}
+
+/// The same for the project as it is now.
+pub(super) async fn values_until_now(client: &Client, query: &Query) -> Result<Retired> {
+    Ok(values_until(&client.list(&Resource::SECRETS, query).await?, Timestamp::now()))
 }
 
 pub(super) fn decode_record(secret: &Secret) -> Result<Application> {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::document::{self, Slot};
+use super::history::Retired;
 use super::rollout;
 
 const TYPE: &str = "isopod.io/remains";
@@ -20,11 +21,14 @@ const OWNER_LABEL: &str = "isopod.io/remains-of";
 
 /// An application that is down.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Remains {
+pub(crate) struct Remains {
     /// Its record, with the last release and no current one.
     pub(super) application: Application,
     /// The claims and paths to which its services wrote, as the review names them.
     pub(super) sources: BTreeSet<String>,
+    /// The values to mask in the lines that it has printed.
+    #[serde(default)]
+    pub(crate) retired: Retired,
 }
 
 impl Remains {
@@ -36,10 +40,10 @@ impl Remains {
             inventory: record.inventory.clone(),
             ..Application::new(&record.name)
         };
-        Self { application, sources }
+        Self { application, sources, retired: Retired::default() }
     }
 
-    pub(super) async fn read(
+    pub(crate) async fn read(
         client: &Client,
         project: &str,
         query: &Query,

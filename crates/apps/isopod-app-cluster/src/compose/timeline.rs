@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -101,7 +102,7 @@ pub(crate) async fn copy_to_engine(
     values: Result<PastValues>,
 ) -> Vec<String> {
     let copy = async {
-        let values = values?;
+        let values = Arc::new(values?);
         anyhow::ensure!(
             values.has_record,
             "the move was interrupted, and its logs can no longer be masked"
@@ -112,14 +113,14 @@ pub(crate) async fn copy_to_engine(
             anyhow::bail!("the engine has no record of it");
         };
         let (mut excerpt, mut gaps) = gather(client, namespace, &record, "", Some(&values)).await?;
-        excerpt.drop_before(&record, None);
+        excerpt.drop_before(&record, values.earlier_s());
         let (store, application) = (Store::of(&data_root), name.to_owned());
         tokio::task::spawn_blocking(move || store.import(&application, &excerpt)).await??;
 
         // An engine's archive has no stored value, since a search forgets one that was replaced.
-        let mask = (&values.mask(), values.since);
         for node in client.list(&Resource::NODES, &Query::default()).await? {
-            let copied = copy_logs(client, node.name(), &data_root, namespace, &record, mask).await;
+            let copied =
+                copy_logs(client, node.name(), &data_root, namespace, &record, &values).await;
             gaps.extend(
                 copied.err().map(|it| format!("the logs on {} are missing: {it:#}", node.name())),
             );
@@ -136,7 +137,7 @@ async fn copy_logs(
     data_root: &Path,
     namespace: &str,
     record: &Application,
-    (mask, since): (&Mask, Timestamp),
+    values: &Arc<PastValues>,
 ) -> Result<()> {
     let route = format!("logArchive/{namespace}/{}", label_value(&record.name));
     let archive = Archive::on_engine(data_root, &record.name);
@@ -147,11 +148,11 @@ async fn copy_logs(
             break;
         }
 
-        let (record, mask) = (record.clone(), mask.clone());
+        let (record, values) = (record.clone(), Arc::clone(values));
         let add = tokio::task::spawn_blocking(move || {
             let names = service_names(&record);
-            let can_mask = |[began_s, _]: [i64; 2]| began_s >= since.seconds();
-            let added = import.add(&part, Some(&mask), can_mask, |source, time| {
+            let can_mask = |span_s| values.covers(span_s);
+            let added = import.add(&part, Some(&values.mask()), can_mask, |source, time| {
                 rename(&names, &mut source.service);
                 source.release = isopod_timeline::release_at(&record, time.seconds());
             });
@@ -175,7 +176,7 @@ async fn timeline(
     let period = query(&[("sinceTime", &text(since_s)), ("untilTime", &text(until_s))]);
     let (mut excerpt, gaps) = gather(client, namespace, record, &period, values).await?;
     excerpt.unite(local);
-    excerpt.drop_before(record, None);
+    excerpt.drop_before(record, values.and_then(PastValues::earlier_s));
     // The entries from an application's time on an engine may have a value that was stored later.
     match values {
         Some(values) => excerpt.conceal(&values.path_mask(), |_| true),
@@ -206,9 +207,7 @@ async fn gather(
         }
     }
     match values {
-        Some(values) => {
-            shares.conceal(&values.path_mask(), |time_s| time_s >= values.since.seconds())
-        }
+        Some(values) => shares.conceal(&values.path_mask(), |time_s| values.covers([time_s; 2])),
         None => shares.conceal(&Mask::default(), |_| false),
     }
     Ok((shares.finish(&service_names(record)), gaps))

@@ -329,7 +329,7 @@ impl Driver<'_> {
                 }
             }
             // The record has them, and goes now.
-            let values = crate::PastValues::read(self.client, &plan.query()).await;
+            let values = crate::PastValues::read(self.client, &plan.project, &plan.query()).await;
             removal::remove_objects(self.client, &plan.query()).await?;
             self.engine.apps().set_place(&plan.project, Place::Engine).await?;
             let record = apps::request("move", Operation::Record(None));
