@@ -63,6 +63,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         assets,
         options,
     });
+    isopod_app_client::links::redirect_to(dashboard.address.port());
     let stop = isopod_daemon::signals::stop()?;
     dashboard.print_link("Open this link in a browser. It works once. Ctrl-C stops the dashboard.");
     let stop = async {
