@@ -71,10 +71,12 @@ const NEEDS: Partial<Record<IconName, PartName[]>> = {
 /** The titles that differ from their route. */
 const TITLES: Partial<Record<IconName, string>> = { roles: "Mesos roles" };
 
-function pageAt(route: string[]): ComponentChildren {
+function pageAt(route: string[], navigation: Navigation): ComponentChildren {
   const [section, first, second, third, fourth] = route;
   const page = section || "applications";
-  if (isShared ? !SHARED_PAGES.includes(page as IconName) : page === "account") return <NoPage />;
+  // A page without rights would add a refusal to the audit log with each poll.
+  const isListed = navigation.some(([, pages]) => pages.includes(page as IconName));
+  if (isShared ? !isListed : page === "account") return <NoPage />;
   switch (page) {
     case "applications":
       return applicationPageAt(route.slice(1));
@@ -223,7 +225,7 @@ function Frame(props: FrameProps) {
       </button>
       <Sidebar {...props} current={route[0] || "applications"} />
       <main ref={main} tabIndex={-1}>
-        <ErrorBoundary key={address}>{pageAt(route)}</ErrorBoundary>
+        <ErrorBoundary key={address}>{pageAt(route, props.navigation)}</ErrorBoundary>
       </main>
       <Overlays />
     </div>

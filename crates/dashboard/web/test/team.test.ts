@@ -210,11 +210,11 @@ async function seeOwnApplication(): Promise<void> {
     assert.deepEqual(await visitor.page.locator("tbody .name").allTextContents(), ["shop"]);
     assert.deepEqual(await visitor.pages(), ["Applications", "Account"]);
     await visitor.visit("people");
-    await visitor.see("You have no access to this");
+    await visitor.see("There is no such page");
 
     const session = await visitor.session();
     assert.equal(await statusFor(session, "/apps/shop"), "200");
-    for (const path of ["/apps/blog", "/apps/blog/logs", "/audit", "/keys"]) {
+    for (const path of ["/apps/blog", "/apps/blog/logs", "/audit", "/people", "/keys"]) {
       assert.equal(await statusFor(session, path), "403", path);
     }
   }
@@ -330,9 +330,12 @@ async function removeDana(): Promise<void> {
   const session = await dana.session();
   // The server must end the terminal. A page that learns of the removal would close it by itself.
   await dana.page.route(/\/v1\b/, (route) => route.abort());
-  const logs = [ORIGIN, "ssh://root@server"].map((host) =>
-    startOnLaptop(`isopod logs --follow --host ${host} web`),
-  );
+  const token = await onLaptop("grep -o 'isopod_[0-9a-f]*' $HOME/.config/isopod/logins.json");
+  const output = `${ORIGIN}/v1/apps/shop/output?service=web`;
+  const logs = [
+    `curl -sS --no-buffer --cacert ${CA_FILE} -H 'Authorization: Bearer ${token}' '${output}'`,
+    "isopod logs --follow --host ssh://root@server web",
+  ].map(startOnLaptop);
   for (const log of logs) await log.find(/three/);
 
   if (IS_CLUSTER) {
@@ -347,9 +350,9 @@ async function removeDana(): Promise<void> {
 
   await dana.button("New shell").waitFor();
   await dana.page.unrouteAll();
-  for (const log of logs) assert.ok(await log.code());
+  for (const log of logs) assert.notEqual(await log.code(), null);
   await dana.heading("Sign in");
-  assert.equal(await statusFor(session, ""), "401");
+  for (const secret of [session, token]) assert.equal(await statusFor(secret, ""), "401");
   await assert.rejects(dana.signIn(), assert.AssertionError);
   await assert.rejects(onLaptop(`isopod releases --host ${ORIGIN}`));
   await assert.rejects(onLaptop("isopod releases --host ssh://root@server"));
