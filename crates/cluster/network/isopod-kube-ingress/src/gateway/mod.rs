@@ -125,6 +125,8 @@ impl Plan {
             }
         }
 
+        plan.refuse_displaced_listeners();
+
         // The proxy prefers the more specific host, and then the longer path. Of the remaining ties,
         // the specification gives each to the oldest HTTPRoute, and then to the first by name.
         let mut routes = Vec::from_iter(&objects.routes);
@@ -164,6 +166,18 @@ impl Plan {
     /// win a tie.
     pub fn add_to(&self, config: &mut Config) {
         self.fill(&Frontend::Nodes, config);
+    }
+
+    fn refuse_displaced_listeners(&mut self) {
+        let public = self.gateways.values().filter(|verdict| !verdict.is_private);
+        let public = Vec::from_iter(public.map(|verdict| Arc::clone(&verdict.gateway)));
+        for (key, position) in addresses::displaced_listeners(&public) {
+            let verdict = self.gateways.get_mut(&key).expect("it is one of these Gateways");
+            let listener = &mut verdict.listeners[position];
+            let message = "A listener of another Gateway has the same port and hostname";
+            listener.is_conflicted = true;
+            listener.refusal.get_or_insert(Objection::new("HostnameConflict", message));
+        }
     }
 
     fn served(&self) -> impl Iterator<Item = &GatewayVerdict> {

@@ -14,7 +14,8 @@ use super::types::{
 };
 use super::verdict::{ACCEPTED, Objection, PROGRAMMED, RESOLVED_REFS, condition};
 
-const PRIVATE: &str = "Served only inside the cluster, since a listener has had the port and hostname \
+/// The message of a private Gateway that is programmed. A later plan recognises the Gateway by it.
+pub(super) const PRIVATE: &str = "Served only inside the cluster, since a listener has had the port and hostname \
     of an older Gateway's. For the nodes' addresses, give each listener a hostname of its own, and \
     then delete the Service in kube-system that has this Gateway's address";
 

@@ -405,6 +405,42 @@ fn a_gateway_whose_listener_collides_with_an_older_ones_is_private() {
 }
 
 #[test]
+fn an_edit_takes_no_host_from_another_public_gateway() {
+    /// Writes the status of each Gateway, which must all be public.
+    fn settle(world: &mut World) {
+        assert!(private_gateways(&world.0.gateways, |_| false).is_empty());
+        let plan = world.plan();
+        for gateway in &mut world.0.gateways {
+            Arc::make_mut(gateway).status.addresses = vec![GatewayAddress::default()];
+            if let Some(updated) = plan.gateway_status(gateway, Time::from_seconds(1)) {
+                *gateway = Arc::new(updated);
+            }
+        }
+    }
+
+    let listener = |host| format!("{{name: {host}, port: 80, protocol: HTTP, hostname: {host}}}");
+    let mut world = World::new(&listener("a"))
+        .route("a", &all_to("v1"))
+        .route("b", &format!("parentRefs: [{{name: newer}}], {}", all_to("v2")));
+    let spec = format!("gatewayClassName: own, listeners: [{}]", listener("b"));
+    world.0.gateways.push(object("newer", &spec));
+    settle(&mut world);
+
+    // The older Gateway adds the host of the newer one, which later gets an edit of its own.
+    let taken = world.0.gateways[1].spec.listeners[0].clone();
+    Arc::make_mut(&mut world.0.gateways[0]).spec.listeners.push(taken);
+    for edited in [0, 1] {
+        Arc::make_mut(&mut world.0.gateways[edited]).metadata.generation += 1;
+        world.check("a/ => v1\nb/ => v2");
+        settle(&mut world);
+        world.check("a/ => v1\nb/ => v2");
+    }
+
+    world.0.gateways.pop();
+    world.check("b/ => v1");
+}
+
+#[test]
 fn a_private_gateway_has_only_its_own_routes_and_keys() {
     let shared = rules(&[("{path: {value: /shared}}", "v1")]);
     let mut world = World::new(WEB)
