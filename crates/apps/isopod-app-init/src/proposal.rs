@@ -50,7 +50,7 @@ impl Proposal {
         for (name, text) in others {
             let path = self.draft.directory().join(&name);
             let present = path.symlink_metadata().ok();
-            let may_write = present.is_none_or(|it| it.is_file() && path.ends_with(IGNORE_FILE));
+            let may_write = present.is_none_or(|it| it.is_file() && name == IGNORE_FILE);
             ensure!(may_write, "{} exists already: move it away", path.display());
             let reason = format!("for {origin}");
             self.files.push(NewFile { path, text, reason, is_secret: name == SECRETS_FILE });

@@ -53,7 +53,7 @@ pub(super) async fn complete(
     // The deployment reports a project in no known language.
     let Some(project) = project else { return Ok(false) };
     for (path, text) in project.iter() {
-        if Path::new(path).ends_with(IGNORE_FILE) && has(&path) {
+        if path == IGNORE_FILE && has(&path) {
             std::fs::remove_file(top.join(path)).context("cannot replace .dockerignore")?;
         }
         // This follows no link, and the generator names no directory behind one.

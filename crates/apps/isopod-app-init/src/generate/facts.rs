@@ -67,8 +67,7 @@ impl Facts {
     pub(super) fn new() -> Self {
         let mut facts = Self::default();
         let (values, lists) = declared_names();
-        let given =
-            ["language", "domain", "own_dockerfile", "web_command", "context", "path", "it"];
+        let given = ["language", "domain", "own_dockerfile", "web_command", "path", "it"];
         let values = values.iter().map(String::as_str).chain(given);
         facts.values.extend(values.map(|name| (name.to_owned(), String::new())));
         facts.lists.extend(lists.iter().map(|name| (name.clone(), Vec::new())));

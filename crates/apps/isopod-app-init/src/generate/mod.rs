@@ -58,8 +58,7 @@ pub(crate) struct Database {
 
 /// Returns the files that make a directory a project, or `None` if its language is unknown and it
 /// has no Dockerfile. The files that it has are kept, but a compose file is not read, and a
-/// .dockerignore is extended for a generated Dockerfile. If the top has nothing to run, the only
-/// subdirectory that has is built.
+/// .dockerignore is extended for a generated Dockerfile.
 ///
 /// # Errors
 /// A file is unreadable or invalid, the options are, or the source shows no way to start it.
@@ -70,14 +69,8 @@ pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject
     ensure!(sql.count() <= 1, "a project has one DATABASE_URL: add one SQL database");
 
     let repository = Repository::open(directory)?;
-    let context = find_context(directory, &repository, options)?;
-    let repository = match &context {
-        Some(name) => Repository::open(&directory.join(name))?,
-        None => repository,
-    };
-
-    let mut given = given_facts(&repository, options)?;
-    given.set("context", context.as_deref().unwrap_or_default());
+    refuse_if_below(directory, &repository, options)?;
+    let given = given_facts(&repository, options)?;
     let Some((language, evidence, mut facts)) = identify(&repository, &given)? else {
         return Ok(None);
     };
@@ -96,19 +89,22 @@ pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject
     }
     rule::apply(COMMON_RULES, &evidence, &mut facts)?;
     rule::apply(DATABASE_RULES, &evidence, &mut facts)?;
+    ignore_local_databases(&repository, &mut facts)?;
     settle_processes(&repository, &given, &mut facts)?;
     render(&repository, language, facts).map(Some)
 }
 
-/// Returns the subdirectory that has the application, unless the top has one.
-fn find_context(directory: &Path, top: &Repository, options: &Options) -> Result<Option<String>> {
+/// Fails with the subdirectories that have an application, unless the top has one.
+///
+/// None is built unasked, since the top's rules for secrets and ignored files would not apply there.
+fn refuse_if_below(directory: &Path, top: &Repository, options: &Options) -> Result<()> {
     let examine = |repository: &Repository| -> Result<Option<Facts>> {
         let given = given_facts(repository, options)?;
         let facts = identify(repository, &given)?.map(|(_, _, facts)| facts);
         Ok(facts.filter(|facts| is_runnable(facts) || !given.processes.is_empty()))
     };
     if top.has("Procfile") || examine(top)?.is_some() {
-        return Ok(None);
+        return Ok(());
     }
 
     let is_plain = whole(r"[\w.-]+");
@@ -123,11 +119,32 @@ fn find_context(directory: &Path, top: &Repository, options: &Options) -> Result
         }
     }
     ensure!(
-        found.len() <= 1,
-        "these directories each have an application: {}. Run `isopod init DIR` for each that you deploy",
+        found.is_empty(),
+        "there is no application at the top, but one in {}: run `isopod init DIR`",
         found.join(", ")
     );
-    Ok(found.pop().map(str::to_owned))
+    Ok(())
+}
+
+/// Keeps each SQLite file that Git ignores out of the image, where it would become production's data.
+fn ignore_local_databases(repository: &Repository, facts: &mut Facts) -> Result<()> {
+    // A pattern of Git's applies at every depth, unless it has a slash before its end.
+    let mut rules = String::new();
+    for line in repository.text(".gitignore")?.unwrap_or_default().lines().map(str::trim) {
+        let (negation, rule) = line.strip_prefix('!').map_or(("", line), |rest| ("!", rest));
+        let rule = rule.trim_end_matches('/');
+        if !rule.is_empty() && !rule.starts_with('#') {
+            let depth = if rule.contains('/') { "" } else { "**/" };
+            rules += &format!("{negation}{depth}{}\n", rule.trim_start_matches('/'));
+        }
+    }
+
+    // Rules that are not understood may cover any file.
+    let list = IgnoreList::parse(&rules).ok();
+    let mut paths = facts.lists.get("sqlite_files").cloned().unwrap_or_default();
+    paths.retain(|path| list.as_ref().is_none_or(|list| list.excludes(path)));
+    facts.lists.entry("ignored".to_owned()).or_default().extend(paths);
+    Ok(())
 }
 
 /// Returns a database's service, and its variables in the form that the directory's framework reads.
@@ -287,8 +304,6 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     }
 
     let compose = facts.render_part("compose")?;
-    let prefix =
-        if facts.has("context") { format!("{}/", facts.get("context")) } else { String::new() };
     let mut notes = facts.notes;
     let ignored = match others.get(IGNORE_FILE) {
         Some(generated) => generated.clone(),
@@ -303,7 +318,6 @@ fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<
     }
 
     let origin = if is_own { UNKNOWN.name } else { language.name }.to_owned();
-    let others = others.into_iter().map(|(path, text)| (format!("{prefix}{path}"), text)).collect();
     Ok(NewProject { origin, compose, others, notes })
 }
 

@@ -27,16 +27,20 @@
 - {source: '[\w-]+/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
 - {if: .main, set: {output: bin/server, web: server}}
 
-- {if: not .reads_port, source: '.*\.go', match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*(?:"tcp", )?"(?:[\d.]+|localhost)?:(\d{2,5})"', as: port}
+- {if: not .reads_port, source: '.*\.go', match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*(?:"tcp", )?"(?:0\.0\.0\.0)?:(\d{2,5})"', except: '6060', as: port}
 - {if: not .reads_port, source: '.*\.go', match: '\b(?i:(?:default)?(?:listen|http|server|bind)?(?:addr(?:ess)?|port))\s*:?=\s*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
 - {if: not .reads_port, source: '.*\.go', match: 'flag\.String(?:Var)?\([^\n]*":(\d{2,5})"', as: port}
-- source: '.*\.go'
-  match: '(?:(?:Listen\w*|Run|Start)\((?:"tcp", )?|Server\{[^}]*Addr:\s*|"(?:addr|listen|bind|http)", )(?:fmt\.Sprintf\()?"(?:localhost|127\.0\.0\.1)'
+# Beside another listener, one on 127.0.0.1 is for administrators, and must stay private.
+- {source: '.*\.go', match: '(?:ListenAndServe\w*|\.Listen|\.Run|\.Start)\([a-z]', mark: may_be_reachable}
+- if: not (or .port .reads_port .may_be_reachable)
+  source: '.*\.go'
+  match: '(?:(?:Listen\w*|Run|Start)\((?:"tcp", )?|Server\{[^}]*Addr:\s*)"(?:localhost|127\.0\.0\.1):(\d{2,5})"'
+  except: '6060'
+  as: port
   set: {loopback: '{{.path}}'}
 - if: not (or .port .reads_port)
-  source: '(?:cmd/[\w-]+/)?main\.go'
-  match: '"(?:localhost|127\.0\.0\.1):(\d{4,5})"'
-  except: '3306|5432|6060|6379|27017'
+  source: '.*\.go'
+  match: '"(?:addr|listen|ADDR(?:ESS)?)",\s*"(?:localhost|127\.0\.0\.1):(\d{2,5})"'
   as: port
   set: {loopback: '{{.path}}'}
 - {source: '.*\.go', match: 'godotenv\.Load\([^)]*\)[^{]*\{\s*(?:log\.(?:Fatal|Panic)|panic)', mark: needs_dotenv}

@@ -103,6 +103,8 @@
   as: port
 - {if: not .site, file: *entries, match: '\.listen\([^,()]+,\s*.(?:localhost|127\.0\.0\.1)|\bhost(?:name)?\s*=\s*.(?:localhost|127\.0\.0\.1)', set: {loopback: '{{.path}}'}}
 - {uses: 'fastify|@hapi/hapi|hapi', file: *entries, match: '\.listen\(\s*(?:\{\s*port[^,}]*\}|\w+\s*\))|host:\s*.localhost', set: {loopback: '{{.path}}'}}
+# Beside another listener, one on 127.0.0.1 is for administrators, and must stay private.
+- {if: .loopback, file: *entries, match: '(?s)\.listen\(.*\.listen\(', replace: {loopback: ''}}
 - {if: and .has_server (not (or .reads_port .site .next .own_dockerfile)), mark: guessed_port}
 - {set: {usual_port: '3000'}}
 - {text: '{{.commands}}', match: '--env-file[ =]\.env\b', mark: needs_dotenv}

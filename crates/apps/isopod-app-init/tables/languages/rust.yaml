@@ -42,12 +42,13 @@
 
 - {uses: rocket, mark: rocket}
 - {source: '.*\.rs', match: 'dotenv\(\)\s*(?:\.(?:expect|unwrap)\(|\?)', mark: needs_dotenv}
-- if: not .reads_port
+- {if: not .reads_port, source: '.*\.rs', match: '(?:"0\.0\.0\.0(?::|",\s*)|(?:\[0(?:, 0)+\]|\[0; [48]\]|new\(0(?:, 0)+\)|UNSPECIFIED)(?:\.into\(\)|\))?,\s*|"\[::\]:|"::",\s*)(\d{2,5})\b', as: port}
+# Beside another listener, one on 127.0.0.1 is for administrators, and must stay private.
+- {source: '.*\.rs', match: '0\.0\.0\.0|0, 0, 0, 0\b|UNSPECIFIED|\[::\]|(?s:::bind\(.*::bind\()', mark: may_be_reachable}
+- {if: not (or .may_be_reachable .rocket), source: '.*\.(?:rs|toml|ya?ml)|\.env\..*', match: '127(?:\.0\.0\.|, 0, 0, )1|LOCALHOST|"localhost|\[::1\]', set: {loopback: '{{.path}}'}}
+- if: and .loopback (not .reads_port)
   source: '.*\.rs'
-  match: '(?:"(?:0\.0\.0\.0|127\.0\.0\.1|localhost)(?::|",\s*)|(?:\[(?:0|127)(?:, [01])+\]|\[0; [48]\]|new\((?:0|127)(?:, [01])+\)|UNSPECIFIED|LOCALHOST)(?:\.into\(\)|\))?,\s*|"\[::1?\]:|"::",\s*)(\d{2,5})\b'
+  match: '(?:"(?:127\.0\.0\.1|localhost|\[::1\])(?::|",\s*)|(?:127, 0, 0, 1[\])]|LOCALHOST)(?:\.into\(\)|\))?,\s*)(\d{2,5})\b'
   except: '3306|5432|6379'
   as: port
-- {source: '.*\.rs', match: '0\.0\.0\.0|0, 0, 0, 0\b|UNSPECIFIED|\[::\]', mark: is_reachable}
-- {if: not (or .is_reachable .rocket), source: '.*\.(?:rs|toml|ya?ml)|\.env\..*', match: '127(?:\.0\.0\.|, 0, 0, )1|LOCALHOST|"localhost|\[::1\]', set: {loopback: '{{.path}}'}}
-- {if: not .rocket, source: '.*\.rs', match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])', set: {loopback: '{{.path}}'}}
 - {if: not (or .reads_port .rocket .own_dockerfile), mark: guessed_port}

@@ -4,7 +4,7 @@ services:
 
 {{end}}
   {{$service.name}}:
-    build: {{if $.context}}./{{$.context}}{{else}}.{{end}}
+    build: .
     pull_policy: build
 {{if $service.command}}
     command: {{literal (exec $service.command)}}

@@ -1,9 +1,9 @@
 {{if .sqlite_files}}
 # SQLite follows these links into the volume. A file from the repository is its first content.
 RUN for file in {{join .sqlite_files " "}}; do \
-        mkdir -p "$(dirname "$file")" \
-        && if [ -f "$file" ] && [ ! -L "$file" ]; then mv "$file" /data/; fi \
-        && ln -sf "/data/$(basename "$file")" "$file" || exit; \
+        kept="/data/$(echo "$file" | tr / +)" && mkdir -p "$(dirname "$file")" \
+        && if [ -f "$file" ] && [ ! -L "$file" ]; then mv "$file" "$kept"; fi \
+        && ln -sf "$kept" "$file" || exit; \
     done
 {{end}}
 {{if .needs_dotenv}}

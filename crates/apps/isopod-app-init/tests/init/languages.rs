@@ -578,22 +578,40 @@ fn a_site_with_another_tool() {
 }
 
 #[test]
-fn the_only_application_in_a_subdirectory_is_built() {
+fn an_application_in_a_subdirectory_is_named() {
     let manifest = r#"{"scripts": {"start": "node ."}}"#;
     let files = [
         ("server/package.json", manifest),
-        ("server/.dockerignore", "private"),
         ("examples/package.json", manifest),
         ("mail/index.html", ""),
     ];
-    let directory = Directory::with(&files);
-    directory.init("--write").unwrap();
-    assert_has(&directory.read("compose.yaml"), &["build: ./server\n"]);
-    assert_has(&directory.read("server/Dockerfile"), &["FROM node"]);
-    assert_has(&directory.read("server/.dockerignore"), &["**/.env", "private"]);
+    let error = Directory::with(&files).init("--write").unwrap_err();
+    assert_has(&error, &["but one in server: run `isopod init DIR`"]);
+}
 
-    let two = Directory::with(&[files[0], ("admin/package.json", manifest)]);
-    assert_has(&two.init("--write").unwrap_err(), &["admin, server", "isopod init DIR"]);
+#[test]
+fn a_second_listener_on_loopback_stays_private() {
+    let go = r#"func main() { go ListenAndServe("localhost:6061", nil); r.Run(":7001") }"#;
+    check(&[("go.mod", ""), ("main.go", go)], "web", &["port: 7001", "!socat"]);
+    let rust = ("src/main.rs", r#"bind("127.0.0.1:6061"); bind("0.0.0.0:7001")"#);
+    check(&[("Cargo.toml", "[package]\nname = 'a'"), rust], "web", &["port: 7001", "!socat"]);
+    let manifest = ("package.json", r#"{"scripts": {"start": "node ."}}"#);
+    let node = ("index.js", "admin.listen(6061, 'localhost'); app.listen(7001)");
+    check(&[manifest, node], "web", &["!socat"]);
+}
+
+#[test]
+fn only_a_committed_database_seeds_production() {
+    let directory = Directory::with(&[
+        ("requirements.txt", "flask"),
+        ("app.py", "app = Flask()\nsqlite3.connect('users/data.db'), 'towns/data.db'"),
+        (".gitignore", "*.db\n!/towns/data.db"),
+    ]);
+    directory.init("--write").unwrap();
+
+    let ignored = IgnoreList::parse(&directory.read(".dockerignore")).unwrap();
+    assert!(ignored.excludes("users/data.db") && !ignored.excludes("towns/data.db"));
+    assert_has(&directory.read("Dockerfile"), &["| tr / +", "!basename"]);
 }
 
 #[test]
