@@ -24,13 +24,42 @@ const LIMIT_MAX: usize = 10_000;
 const TEXT_CHARACTERS_MAX: usize = 200;
 /// Anybody can cause a refusal, so the number of each caller's in an hour is bounded.
 const REFUSALS_MAX: u32 = 200;
+/// Strangers count as one caller. So that one cannot hide the others, the first few refusals of each address
+/// are kept anyway, for this many addresses in an hour.
+const ADDRESSES_MAX: usize = 50;
+const ADDRESS_REFUSALS_MAX: u32 = 5;
+/// An accepted change keeps all its consents.
+const ACTION_CHARACTERS_MAX: usize = 20_000;
 const HOUR_S: i64 = 3600;
 
 /// The audit log of an engine.
 pub(crate) struct Audit {
     directory: PathBuf,
-    /// The present hour, and each caller's refusals in it. Its lock also keeps two entries apart.
-    refusals: Mutex<(i64, BTreeMap<String, u32>)>,
+    /// Its lock also keeps two entries apart.
+    refusals: Mutex<Refusals>,
+}
+
+/// The refusals of one hour.
+#[derive(Default)]
+struct Refusals {
+    hour: i64,
+    by_caller: BTreeMap<String, u32>,
+    /// Those beyond their caller's limit.
+    by_address: BTreeMap<String, u32>,
+}
+
+impl Refusals {
+    /// Counts a refusal beyond its caller's limit, and reports whether it is among its address's first.
+    fn is_among_first(&mut self, address: Option<&String>) -> bool {
+        let has_room = self.by_address.len() < ADDRESSES_MAX;
+        let Some(address) = address.filter(|it| has_room || self.by_address.contains_key(*it))
+        else {
+            return false;
+        };
+        let count = self.by_address.entry(address.clone()).or_default();
+        *count = count.saturating_add(1);
+        *count <= ADDRESS_REFUSALS_MAX
+    }
 }
 
 impl Audit {
@@ -44,22 +73,26 @@ impl Audit {
         let mut refusals = lock(&self.refusals);
         if entry.status >= 400 {
             let hour = now.seconds() / HOUR_S;
-            if refusals.0 != hour {
-                *refusals = (hour, BTreeMap::new());
+            if refusals.hour != hour {
+                *refusals = Refusals { hour, ..Refusals::default() };
             }
-            let counted = refusals.1.entry(caller.to_owned()).or_default();
+            let counted = refusals.by_caller.entry(caller.to_owned()).or_default();
             *counted = counted.saturating_add(1);
             let count = *counted;
-            // The log thus shows the size of a flood, in a few lines.
-            if count > REFUSALS_MAX && !count.is_power_of_two() {
-                return;
-            } else if count >= REFUSALS_MAX {
+
+            if count >= REFUSALS_MAX && !refusals.is_among_first(entry.address.as_ref()) {
+                // The log thus shows the size of a flood, in a few lines.
+                if count > REFUSALS_MAX && !count.is_power_of_two() {
+                    return;
+                }
                 entry.action = format!("refusal {count} of this hour, of which most are left out");
             }
         }
 
         entry.time = now.rfc3339();
-        let texts = [&mut entry.who, &mut entry.action].into_iter();
+        let limit = if entry.status < 400 { ACTION_CHARACTERS_MAX } else { TEXT_CHARACTERS_MAX };
+        entry.action = entry.action.chars().take(limit).collect();
+        let texts = [&mut entry.who].into_iter();
         for text in texts.chain(&mut entry.application).chain(&mut entry.address) {
             *text = text.chars().take(TEXT_CHARACTERS_MAX).collect();
         }
@@ -175,6 +208,21 @@ mod tests {
         assert_eq!(names(&audit, &AuditQuery { until, ..all.clone() }), "shop blog");
         let application = Some("shop".to_owned());
         assert_eq!(names(&audit, &AuditQuery { application, ..all }), "shop shop--fix");
+    }
+
+    #[test]
+    fn one_strangers_flood_hides_neither_another_nor_a_consent() {
+        let root = tempfile::tempdir().unwrap();
+        let audit = Audit::of(root.path());
+        let from = |address: &str| AuditEntry { address: Some(address.into()), ..entry("a", 401) };
+        (0..300).for_each(|_| audit.record("", from("192.0.2.1"), day(0)));
+        audit.record("", from("192.0.2.2"), day(0));
+        let action = format!("down --accept {} --accept delete", "x".repeat(1000));
+        audit.record("", AuditEntry { action: action.clone(), ..entry("a", 202) }, day(0));
+
+        let last = audit.read(&AuditQuery { limit: Some(2), ..AuditQuery::default() }).unwrap();
+        assert_eq!(last.entries[0].address.as_deref(), Some("192.0.2.2"));
+        assert_eq!(last.entries[1].action, action);
     }
 
     #[test]

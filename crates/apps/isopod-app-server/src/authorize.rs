@@ -16,7 +16,7 @@ pub(crate) enum Access<'a> {
     /// A shell in one of an application's containers.
     Terminal(&'a str, &'a Scope),
     /// The end of an operation on an application that still waits.
-    Cancel(&'a str),
+    Cancel(&'a str, &'a Scope),
     /// The files that were uploaded for an application.
     Upload(&'a str),
     /// The site's own settings, such as its tokens.
@@ -47,7 +47,7 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
         Access::Read(name, scope) => (VIEWER, Some(name), scope),
         Access::Output(name, scope) => (DEPLOYER, Some(name), scope),
         Access::Terminal(name, scope) => (APP_ADMIN, Some(name), scope),
-        Access::Cancel(name) => (DEPLOYER, Some(name), everywhere),
+        Access::Cancel(name, scope) => (DEPLOYER, Some(name), scope),
         Access::Upload(name) => (DEPLOYER, Some(name), everywhere),
         Access::Settings => (Level::Site, None, everywhere),
         Access::Import(name) => (Level::Site, Some(name), everywhere),
@@ -84,9 +84,9 @@ pub(crate) fn covers(role: &Role, name: &str) -> bool {
 }
 
 fn role_over(role: &Role, name: &str) -> Option<AppRole> {
-    let own = role.over(parent_of(name).unwrap_or(name))?;
-    // A fork has production's data and its earlier secrets, and may be the last copy of a checkpoint.
-    (own == AppRole::Admin || !is_fork(name)).then_some(own)
+    // A fork has copies of all that production writes to, which may be another application's data.
+    let is_hidden = is_fork(name) && *role != Role::Admin;
+    role.over(parent_of(name).unwrap_or(name)).filter(|_| !is_hidden)
 }
 
 fn forbidden(message: &str) -> Problem {
@@ -127,14 +127,15 @@ fn level_of_change(request: &Request) -> Level {
         Change::Up(_) if is_copy => Level::Site,
         // Another application may use the same image.
         Change::Down(terms) if terms.images.is_some() => Level::Site,
-        // It also brings back files of the host, and keys.
-        Change::Restore(_) => Level::Site,
+        // These copy or replace whatever the application has written to, also on the host. Only the return
+        // to a checkpoint spares the data of others.
+        Change::Restore(_) | Change::Fork(_) | Change::Undelete(_) => Level::Site,
+        Change::Rollback(terms) if terms.passwords => Level::Site,
+        Change::Rollback(terms) if terms.data && terms.checkpoint.is_none() => Level::Site,
 
-        Change::Rollback(terms) if terms.data || terms.passwords => APP_ADMIN,
+        Change::Rollback(terms) if terms.data => APP_ADMIN,
         Change::Down(_) if !is_copy => APP_ADMIN,
-        // Its maker can read any row of the last week.
-        Change::Fork(_) => APP_ADMIN,
-        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => APP_ADMIN,
+        Change::Erase(_) | Change::EraseCheckpoint(_) => APP_ADMIN,
 
         // The worker confines the files of `up` and `fetch` itself.
         Change::Up(_)

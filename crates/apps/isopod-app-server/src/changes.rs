@@ -26,6 +26,8 @@ use crate::{forks, uploads};
 /// escaping in a URL.
 const REVISION_DIGITS: usize = 16;
 const PASSWORD_DIGITS: usize = 32;
+/// The audit log keeps them all.
+const CONSENTS_BYTES_MAX: usize = 16 << 10;
 
 const NO_BACKUPS: &str = "only a site's own server makes backups and restores";
 
@@ -34,6 +36,10 @@ pub fn check(request: &Request) -> Result<(), Problem> {
     let invalid = |message: String| Err(Problem::new(Code::Invalid, message));
     check_name(&request.application)?;
     forks::check_change(request)?;
+    let consents = request.accepted_losses.iter().map(|it| " --accept ".len() + it.len());
+    if consents.sum::<usize>() > CONSENTS_BYTES_MAX {
+        return invalid("the accepted losses have over 16 KiB: name their classes".to_owned());
+    }
 
     let (has_dry_run, has_checkout) = match &request.change {
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),

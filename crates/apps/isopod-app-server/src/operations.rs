@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use isopod_app::Author;
-use isopod_app_api::{Caller, Code, Problem, Request};
+use isopod_app_api::{Caller, Code, Problem, Request, Scope};
 use isopod_base::files::FileError;
 use isopod_base::{files, stored};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,9 @@ const READERS_FILE: &str = "readers";
 pub(crate) struct Header {
     version: u32,
     pub(crate) application: String,
+    /// Another namespace may hold a namesake, which a role does not cover.
+    #[serde(default)]
+    pub(crate) scope: Scope,
     pub(crate) author: Author,
     pub(crate) caller: Caller,
     pub(crate) machine: Machine,

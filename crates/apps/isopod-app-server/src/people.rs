@@ -122,14 +122,20 @@ impl Registry {
 }
 
 impl Watch {
-    /// Returns once the credential has ended, its role has changed, or it can no longer be checked.
+    /// Fails if the credential has ended, its role has changed, or it can no longer be checked.
+    pub(crate) async fn check(&self) -> Result<(), Problem> {
+        if self.registry.identify(self.credential.clone()).await?.role == self.admitted.role {
+            return Ok(());
+        }
+        Err(Problem::new(Code::Forbidden, "your role has changed"))
+    }
+
+    /// Returns once [`Self::check`] fails.
     pub(crate) async fn wait(self) -> Problem {
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;
-            match self.registry.identify(self.credential.clone()).await {
-                Ok(caller) if caller.role == self.admitted.role => {}
-                Ok(_) => return Problem::new(Code::Forbidden, "your role has changed"),
-                Err(problem) => return problem,
+            if let Err(problem) = self.check().await {
+                return problem;
             }
         }
     }

@@ -21,11 +21,13 @@ use crate::accounts::{Account, Accounts};
 use crate::passkeys::RelyingParty;
 use crate::provider::{Authorization, Subject};
 use crate::tokens::{DAY, Grant, Owner, unique_name};
-use crate::{People, invalid, unauthorized};
+use crate::{People, after, invalid, unauthorized};
 
 const CEREMONIES_MAX: usize = 4096;
 const CEREMONY_LIFETIME: Duration = Duration::from_secs(300);
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// The age up to which a session approves a client.
+const RECENT: Duration = Duration::from_secs(15 * 60);
 const CLIENT_LIFETIME: Duration = DAY.saturating_mul(90);
 
 /// The result of a sign-in.
@@ -130,6 +132,14 @@ impl People {
         let session = caller.token.clone().unwrap_or_default();
         let refusal = Problem::new(Code::Forbidden, "only a person in a browser signs a client in");
         ensure!(self.owner_of_session(&session, now)?.is_some(), refusal);
+
+        // The token outlasts the session, so a stolen session must not suffice.
+        let is_recent =
+            self.owner_of_session(&session, after(now, SESSION_LIFETIME - RECENT))?.is_some();
+        if !is_recent {
+            self.remove_token(&session, None)?;
+            bail!(unauthorized("sign in again to approve a client"));
+        }
         Ok(self.ceremonies.add(Ceremony::Client { session, approval }, now))
     }
 

@@ -172,6 +172,14 @@ impl People {
         })
     }
 
+    /// Ends all people's sessions, tokens and invitations.
+    pub fn sign_out_all(&self) -> Result<()> {
+        self.change(|all: &mut Tokens| {
+            all.tokens.retain(|it| matches!(it.owner, Owner::Ci(_)));
+            Ok(())
+        })
+    }
+
     /// Returns the caller that the secret of a token or a session stands for.
     pub fn identify(&self, secret: &str, now: Timestamp) -> Result<Caller> {
         let refused = |cause: &str| {

@@ -131,6 +131,7 @@ impl Queue {
         let header = Header {
             version: VERSION,
             application: name.clone(),
+            scope: request.scope.clone(),
             author: Author {
                 name: author_of(&caller, &request.author),
                 command: request.change.describe(),

@@ -50,7 +50,9 @@ pub(super) async fn add_token(
     let request: NewToken = read_json(body).await?;
     request.role.iter().try_for_each(check_role)?;
 
-    let note = Note::of(format!("site tokens add {}", request.name));
+    let rights = request.role.as_ref().map(Role::to_string).or(request.person.clone());
+    let note =
+        Note::of(format!("site tokens add {} for {}", request.name, rights.unwrap_or_default()));
     let secret = registry(&queue)?.call(|people, now| people.add_token(request, now)).await?;
     Ok((note, Json(TokenSecret { secret })))
 }
@@ -112,13 +114,14 @@ pub(super) async fn domain(
     .await
 }
 
-/// Has the proxy serve the API at a domain, or at none. If it cannot, nothing is changed.
+/// Has the proxy serve the API at a domain, or at none. If it cannot, nothing is changed. Leaving a
+/// domain ends all people's sessions, tokens and invitations.
 #[utoipa::path(put, path = "/v1/domain", request_body = SiteDomain, responses((status = OK, body = Exposure), (status = "default", body = Problem)))]
 pub(super) async fn set_domain(
     State(queue): State<Arc<Queue>>,
     Sender(caller): Sender,
     body: axum::body::Body,
-) -> Answer<Response> {
+) -> Answer<Json<Exposure>> {
     authorize(&caller, Access::Settings)?;
     let SiteDomain { domain } = read_json(body).await?;
     let is_plain =
@@ -130,8 +133,17 @@ pub(super) async fn set_domain(
     }
 
     let file = data_root(&queue)?.join("proxy").join(SITE_DOMAIN_FILE);
-    read(&queue, Scope::default(), async move |search| expose(search.engine, file, domain).await)
-        .await
+    let exposed = compute(&queue, Scope::default(), async move |search| {
+        let former = exposure(search.engine.proxy().status().await?).url;
+        Ok((former, expose(search.engine, file, domain).await?))
+    });
+    let (former, exposure) = exposed.await?;
+
+    // Browsers and clients would send their secrets to whoever gets the former domain next.
+    if former.is_some() && former != exposure.url {
+        registry(&queue)?.call(|people, _| people.sign_out_all()).await?;
+    }
+    Ok(Json(exposure))
 }
 
 pub(super) fn data_root(queue: &Queue) -> Result<&std::path::Path> {

@@ -8,8 +8,8 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use isopod_app_api::{
-    App, AppList, AppSource, BackupSummary, Caller, Code, ComposeFile, Output, Problem,
-    Role, Scope, VariableSummary, WARNING_HEADER,
+    App, AppList, AppSource, BackupSummary, Caller, Code, ComposeFile, Output, Problem, Role,
+    Scope, VariableSummary, WARNING_HEADER,
 };
 use isopod_app_cluster::console::{self, Console};
 use isopod_base::lock;

@@ -1,6 +1,7 @@
 //! The two ways to the routes: the engine's socket, and the proxy. Both end in the audit log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::response::{IntoResponse, Response};
@@ -21,6 +22,8 @@ use crate::operations::queue::Queue;
 use crate::people::{Credential, Registry, Watch};
 
 const REJECTION_BYTES_MAX: usize = 4096;
+/// The time in which a stranger must send a request's body. The proxy has few connections to this server.
+const STRANGER_PATIENCE: Duration = Duration::from_secs(20);
 /// A browser's WebSocket has no header but its subprotocols, so one of those carries the secret.
 const SECRET_PROTOCOL: &str = "isopod.key.";
 /// The headers of every answer to a visitor, unless it has its own.
@@ -114,7 +117,11 @@ impl Door {
         // These routes take no caller, and check a signature or a proof themselves.
         let is_hook = visit.method == Method::POST && visit.path.starts_with(HOOKS_PATH);
         if is_hook || visit.path.starts_with(SIGN_IN_PATH) {
-            return Ok(self.route(request).await);
+            let overdue = async {
+                tokio::time::sleep(STRANGER_PATIENCE).await;
+                Problem::new(Code::Invalid, "the request is too slow")
+            };
+            return Ok(self.route(request.map(|body| until(body, overdue))).await);
         }
         let secret = bearer(headers)?;
         self.admit(request, Credential::Secret(secret), visit).await
@@ -137,8 +144,11 @@ impl Door {
 
         let watch = Watch { registry: Arc::clone(&self.registry), credential, admitted: caller };
         request.extensions_mut().insert(watch.clone());
-        let response = self.route(request).await;
-        Ok(response.map(|body| until_revoked(body, watch)))
+        let response = self.route(request.map(|body| checked_at_end(body, watch.clone()))).await;
+        Ok(response.map(|body| match body.size_hint().exact() {
+            Some(_) => body,
+            None => until(body, watch.wait()),
+        }))
     }
 
     /// Calls a route. Every refusal is a [`Problem`].
@@ -202,13 +212,20 @@ fn bearer(headers: &HeaderMap) -> Result<String, Problem> {
     secret.map(str::to_owned).ok_or_else(|| Problem::new(Code::Unauthorized, message))
 }
 
-/// Breaks a stream off once its caller has lost a right.
-fn until_revoked(body: Body, watch: Watch) -> Body {
-    if body.size_hint().exact().is_some() {
+/// Makes a request's body fail unless its caller still has the same rights once it has arrived. Otherwise
+/// somebody could begin a request, and finish it long after their removal.
+fn checked_at_end(body: Body, watch: Watch) -> Body {
+    if body.is_end_stream() {
         return body;
     }
-    let revoked = Box::pin(watch.wait());
-    let pieces = body.into_data_stream().take_until(revoked);
+    let pieces = until(body, watch.clone().wait()).into_data_stream();
+    let end = async move { watch.check().await.map(|()| Bytes::new()).map_err(axum::Error::new) };
+    Body::from_stream(pieces.chain(futures_util::stream::once(end)))
+}
+
+/// Breaks a body off with a problem, once there is one.
+fn until(body: Body, problem: impl Future<Output = Problem> + Send + 'static) -> Body {
+    let pieces = body.into_data_stream().take_until(Box::pin(problem));
     Body::from_stream(futures_util::stream::unfold(pieces, async |mut pieces| {
         // An error keeps the client from taking what it has for the whole.
         let next =

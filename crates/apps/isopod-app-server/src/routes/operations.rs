@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::StreamExt;
 use http::{StatusCode, header};
-use isopod_app_api::{Caller, Code, Event, Operation, Problem, Request, Scope};
+use isopod_app_api::{Caller, Code, Event, Operation, Problem, Request};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -23,6 +23,7 @@ use crate::{LIMITS, changes};
 /// The part of a refused request that is still read. A client that is cut off while it sends would
 /// not see the refusal.
 const DISCARD_BYTES_MAX: usize = 256 << 20;
+const DESCRIPTION_CHARACTERS_MAX: usize = 1000;
 
 /// The place where a stream of events begins.
 #[derive(Default, Deserialize, IntoParams)]
@@ -67,7 +68,8 @@ pub(super) fn start(
     body: &[u8],
     caller: Caller,
 ) -> Response {
-    let mut action = request.change.describe();
+    // A long description must not push the consents out of the entry.
+    let mut action = format!("{:.DESCRIPTION_CHARACTERS_MAX$}", request.change.describe());
     action.extend(request.is_dry_run.then_some(" --dry-run"));
     action.extend(request.accepted_losses.iter().map(|loss| format!(" --accept {loss}")));
     let mut note = Note {
@@ -115,7 +117,7 @@ pub(super) async fn operations(
         // The oldest one may be deleted at any time.
         let Some(header) = stored.header()? else { continue };
         let name = &header.application;
-        let may_read = authorize(&caller, Access::Output(name, &Scope::default())).is_ok();
+        let may_read = authorize(&caller, Access::Output(name, &header.scope)).is_ok();
         if may_read && application.as_ref().is_none_or(|wanted| wanted == name) {
             all.push(describe(&stored, header)?.0);
         }
@@ -131,7 +133,7 @@ pub(super) async fn inspect(
     Path(id): Path<String>,
 ) -> Answer<Json<Operation>> {
     let (stored, header) = find(&queue, &id)?;
-    authorize(&caller, Access::Output(&header.application, &Scope::default()))?;
+    authorize(&caller, Access::Output(&header.application, &header.scope))?;
     describe(&stored, header)
 }
 
@@ -152,7 +154,7 @@ pub(super) async fn follow(
     Query(position): Query<Position>,
 ) -> Answer<Response> {
     let (stored, header) = find(&queue, &id)?;
-    authorize(&caller, Access::Output(&header.application, &Scope::default()))?;
+    authorize(&caller, Access::Output(&header.application, &header.scope))?;
     let lines = events::follow(stored, position.after.unwrap_or(0))?;
     Ok(([(header::CONTENT_TYPE, "application/jsonl")], Body::from_stream(lines)).into_response())
 }
@@ -171,7 +173,7 @@ pub(super) async fn cancel(
     Path(id): Path<String>,
 ) -> Answer<(StatusCode, Json<Operation>)> {
     let (stored, header) = find(&queue, &id)?;
-    authorize(&caller, Access::Cancel(&header.application))?;
+    authorize(&caller, Access::Cancel(&header.application, &header.scope))?;
     stored.cancel()?;
     Ok((StatusCode::ACCEPTED, describe(&stored, header)?))
 }

@@ -292,6 +292,39 @@ async fn a_stream_breaks_off_once_its_caller_loses_a_right() {
 }
 
 #[tokio::test]
+async fn a_request_that_outlasts_its_token_changes_nothing() {
+    let site = Site::new();
+    let secret = site.bearer("leaving", Role::Admin).await;
+    let registry = site.queue.registry.clone();
+    // The body is first asked for once the caller has been admitted.
+    let body = futures_util::stream::once(async move {
+        registry.call(|people, _| people.remove_token("leaving", None)).await.unwrap();
+        Ok::<_, std::io::Error>(r#"{"name": "kept", "role": "admin", "days": 1}"#)
+    });
+
+    let request = http::Request::post("/v1/tokens").header("authorization", secret);
+    let request = request.body(Body::from_stream(body)).unwrap();
+    assert!(!Door::new(site.queue.clone()).answer_visitor(request).await.status().is_success());
+    assert_eq!(site.call(ADMIN, "GET /v1/tokens", "").await.1, "[]");
+}
+
+#[tokio::test]
+async fn an_operation_in_a_named_namespace_is_hidden_from_a_namesakes_deployer() {
+    let site = Site::new();
+    let mut request = stop("shop");
+    request["scope"] = json!({"cluster": true, "namespace": "other"});
+    site.accept(ID, request).unwrap();
+
+    let deployer = r#"{"role": {"deployer": ["shop"]}}"#;
+    assert_eq!(site.call(deployer, "GET /v1/operations", "").await.1, "[]");
+    for line in
+        ["GET /v1/operations/ID", "GET /v1/operations/ID/events", "POST /v1/operations/ID/cancel"]
+    {
+        assert_eq!(site.call(deployer, &line.replace("ID", ID), "").await.0, 403, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn damaged_accounts_admit_nobody_and_tell_a_stranger_nothing() {
     let site = Site::new();
     let secret = site.bearer("ci", Role::Admin).await;

@@ -233,6 +233,20 @@ fn only_a_session_approves_a_client_and_only_that_client_gets_the_token() {
 }
 
 #[test]
+fn only_a_recent_sign_in_approves_a_client() {
+    let mut site = Site::with_anna();
+    let session = site.register(&site.invite("anna"), &mut Authenticator::new(ORIGIN)).unwrap();
+    let caller = site.people.identify(&session, site.now).unwrap();
+    let approval = || ApproveClient { challenge: "0".repeat(64), name: "laptop".into() };
+
+    site.wait(14 * 60);
+    site.people.approve(&caller, approval(), site.now).unwrap();
+    site.wait(60);
+    assert_refused(site.people.approve(&caller, approval(), site.now), "sign in again");
+    assert_eq!(site.who(&session), None);
+}
+
+#[test]
 fn a_token_works_from_its_creation_to_its_expiry_and_notes_its_use() {
     let mut site = Site::with_anna();
     let new =

@@ -110,6 +110,6 @@ isopod site tokens add --role admin newcomer >/dev/null
 isopod restore --yes latest
 isopod site audit -o json | jq -e 'any(.action == "site git deploy" and .address == "127.0.0.1")
     and any(.action | startswith("site git deploy --approve")) and any(.who == "a stranger" and .status == 401)
-    and any(.action == "site tokens add newcomer")'
+    and any(.action == "site tokens add newcomer for admin")'
 isopod site git unlink shop
 fails 'has no repository' isopod site git deploy shop

@@ -21,7 +21,7 @@ const APP_ADMIN: u8 = 3;
 const SITE_ADMIN: u8 = 4;
 
 /// Each request with its change, the rank that it needs, and whether the audit log gets it even if allowed.
-const REQUESTS: [(&str, &str, u8, bool); 17] = [
+const REQUESTS: [(&str, &str, u8, bool); 20] = [
     ("GET /v1/apps/APP", "", VIEWER, false),
     ("GET /v1/apps/APP/variables", "", VIEWER, false),
     ("GET /v1/apps/APP/timeline", "", VIEWER, false),
@@ -33,12 +33,15 @@ const REQUESTS: [(&str, &str, u8, bool); 17] = [
     ("GET /v1/people", "", SITE_ADMIN, false),
     ("POST /v1/people/anna/invitations", "", SITE_ADMIN, true),
     ("PUT", r#"{"restart": {}}"#, DEPLOYER, true),
-    ("PUT", r#"{"up": {}}"#, DEPLOYER, true),
-    ("PUT", r#"{"rollback": {"data": true}}"#, APP_ADMIN, true),
+    ("PUT", r#"{"up": {"source": "DIGEST"}}"#, DEPLOYER, true),
+    ("PUT", r#"{"rollback": {"data": true, "checkpoint": "0"}}"#, APP_ADMIN, true),
+    ("PUT", r#"{"rollback": {"data": true}}"#, SITE_ADMIN, true),
+    ("PUT", r#"{"fork": {}}"#, SITE_ADMIN, true),
+    ("PUT", r#"{"undelete": {"id": "0"}}"#, SITE_ADMIN, true),
     ("PUT", r#"{"down": {}}"#, APP_ADMIN, true),
     ("PUT", r#"{"erase": {"id": "0"}}"#, APP_ADMIN, true),
     ("PUT", r#"{"deploy": {}}"#, SITE_ADMIN, true),
-    ("PUT", r#"{"up": {"acme_server": "letsencrypt"}}"#, SITE_ADMIN, true),
+    ("PUT", r#"{"up": {"source": "DIGEST", "acme_server": "letsencrypt"}}"#, SITE_ADMIN, true),
 ];
 
 /// A rank for each of [`APPLICATIONS`].
@@ -188,12 +191,13 @@ impl History {
         let index = self.draw(APPLICATIONS.len());
         let suffix =
             if line.starts_with("GET") { ["", "--fix", "--fork--a"][self.draw(3)] } else { "" };
-        let needed = if suffix.contains("fork") { needed.max(APP_ADMIN) } else { needed };
+        let needed = if suffix.contains("fork") { SITE_ADMIN } else { needed };
 
         let application = format!("{}{suffix}", APPLICATIONS[index]);
         // Another request has this ID, so one that is allowed is a conflict, and starts no worker.
         let line =
             line.replace("APP", &application).replace("PUT", &format!("PUT /v1/operations/{ID}"));
+        let change = change.replace("DIGEST", &"0".repeat(64));
         let body = format!(r#"{{"application": "{application}", "change": {change}}}"#);
         let header = self.header_of(&credential);
         let (status, answer) = self.send(&[header], &line, body, is_audited).await;

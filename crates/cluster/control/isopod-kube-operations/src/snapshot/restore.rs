@@ -25,6 +25,8 @@ use super::{Error, OBJECTS_PREFIX, create_private_directory};
 const STORE: &str = "store";
 /// The keys of the Leases by which agents find servers. Each server writes its own at start.
 const SERVER_LEASES: &str = "/isopod/objects/leases.coordination.k8s.io/kube-system/isopod-server-";
+/// The key of the site's tokens and sessions. A snapshot may have some that were revoked since.
+const SITE_TOKENS: &str = "/isopod/objects/secrets/kube-system/isopod-tokens";
 /// No cluster sustains this many writes, so revisions never catch up with the clock.
 const REVISIONS_PER_SECOND: i64 = 100_000;
 const LEAP_MIN: i64 = 1_000_000_000;
@@ -71,6 +73,7 @@ impl Restore {
     pub fn commit(self) -> Result<Option<PathBuf>, Error> {
         let Self { header, mut content, mut staging } = self;
         content.keys.retain(|(key, _)| !key.starts_with(SERVER_LEASES.as_bytes()));
+        content.keys.retain(|(key, _)| key[..] != *SITE_TOKENS.as_bytes());
         let mut config = Embedded::config(&staging.new_store());
         // A new cluster ID keeps the old members out.
         config.cluster_token = isopod_base::id::full();
