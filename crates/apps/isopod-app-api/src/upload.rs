@@ -132,6 +132,7 @@ pub struct ProjectChoice {
 /// The facts about a checkout that the review compares.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schema(as = CheckoutOrigin)]
 pub struct Origin {
     /// The project's directory, as its user knows it.
     pub checkout: String,
