@@ -29,11 +29,13 @@ pub(crate) static EXPLAIN: Action = Action {
     summary: "Say why a container, a compose service or a Kubernetes object is unhealthy",
     details: "NAME is a container, a compose service or a project of the engine. KIND/NAME is an \
         object of the cluster. A URL is followed hop by hop, and requested once. Without an \
-        operand, the engine and the cluster are examined, or with -n one namespace. The exit code \
-        is 0 whether or not a problem is found.",
+        operand, the engine and the cluster are examined, or with -n one namespace. With --at TIME \
+        it says what changed before an application's bad period. The exit code is 0 whether or not \
+        a problem is found.",
     examples: &[
         ("explain", "Find every problem on the engine and in the cluster"),
         ("explain web", "Find out why a container or service does not stay up"),
+        ("explain shop --at 03:10", "Find out what happened last night"),
         ("explain deployment/web", "Find out why a rollout does not finish"),
         ("explain https://shop.example.org/", "Find the hop at which a request fails"),
     ],
