@@ -38,7 +38,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
     forks::check_change(request)?;
     let consents = request.accepted_losses.iter().map(|it| " --accept ".len() + it.len());
     if consents.sum::<usize>() > CONSENTS_BYTES_MAX {
-        return invalid("the accepted losses have over 16 KiB: name their classes".to_owned());
+        return invalid("the accepted losses have over 16 KiB".to_owned());
     }
 
     let (has_dry_run, has_checkout) = match &request.change {

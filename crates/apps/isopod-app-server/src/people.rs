@@ -60,7 +60,7 @@ impl Registry {
         };
         let documents = Documents {
             accounts: document(ACCOUNTS_FILE, "isopod-accounts"),
-            tokens: document(TOKENS_FILE, "isopod-tokens"),
+            tokens: document(TOKENS_FILE, "isopod-tokens").without_copy(),
         };
         Self {
             people: Arc::new(People::new(documents)),

@@ -1,5 +1,7 @@
 //! The people, with their roles and their ways to sign in.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use isopod_app_api::sign_in::Provider;
 use isopod_app_api::{ACCOUNT_NAME_RULE, Code, Person, Problem, Role, is_account_name};
@@ -16,6 +18,9 @@ const PEOPLE_MAX: usize = 100;
 pub(crate) struct Accounts {
     pub(crate) people: Vec<Account>,
     pub(crate) provider: Option<Provider>,
+    /// The domains at which people sign in. A cluster's releases read them, and take none.
+    #[serde(default)]
+    domains: BTreeSet<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -104,6 +109,15 @@ impl People {
             account.role = role.clone();
             let account = account.clone();
             Ok(accounts.describe(&account))
+        })
+    }
+
+    /// Notes that a server has left a domain, and serves another.
+    pub fn replace_domain(&self, former: Option<&str>, present: Option<&str>) -> Result<()> {
+        self.change(|accounts: &mut Accounts| {
+            accounts.domains.retain(|it| Some(it.as_str()) != former);
+            accounts.domains.extend(present.map(str::to_owned));
+            Ok(())
         })
     }
 

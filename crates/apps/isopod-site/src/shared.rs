@@ -1,7 +1,7 @@
 //! A document that all servers of a site share, and that guards access.
 //!
-//! A single server keeps it in a file. In a cluster it is a Secret, and the file is this server's copy for
-//! its backups. Unlike the site's record, that copy never answers for a cluster that is down, since it may
+//! A single server keeps it in a file. In a cluster it is a Secret, and the file may be this server's copy
+//! for its backups. Unlike the site's record, that copy never answers for a cluster that is down, since it may
 //! still have a person who was removed.
 
 use std::os::unix::fs::DirBuilderExt;
@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use isopod_base::lock;
+use isopod_base::{files, lock};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Stored, is_lost_race};
@@ -25,6 +25,7 @@ pub struct SharedDocument {
     path: PathBuf,
     /// The name of its Secret, unless it belongs to an engine that is not the system's.
     secret: Option<&'static str>,
+    keeps_copy: bool,
     /// The cluster's last answer. The lock also keeps two changes apart.
     latest: Mutex<Option<(Instant, Result<Value, String>)>>,
 }
@@ -33,7 +34,14 @@ impl SharedDocument {
     /// Returns the document in a file, or in the Secret of this name if the machine is a cluster's server.
     #[must_use]
     pub fn new(path: PathBuf, secret: Option<&'static str>) -> Self {
-        Self { path, secret, latest: Mutex::default() }
+        Self { path, secret, keeps_copy: true, latest: Mutex::default() }
+    }
+
+    /// Makes it delete its file once the cluster has the document. A Secret that is lost then stays lost,
+    /// and no older content takes its place.
+    #[must_use]
+    pub fn without_copy(self) -> Self {
+        Self { keeps_copy: false, ..self }
     }
 
     /// Returns its content, or `null` if it does not exist.
@@ -46,7 +54,7 @@ impl SharedDocument {
 
         let answer = self.read_secret(&cluster, secret).map(|stored| stored.content);
         if let Ok(content) = &answer {
-            self.keep_copy(content);
+            self.update_copy(content);
         }
         let reusable = answer.as_ref().cloned().map_err(|error| format!("{error:#}"));
         *latest = Some((Instant::now(), reusable));
@@ -67,7 +75,7 @@ impl SharedDocument {
             let mut stored = Stored { content: edit(content)?, revision };
             match cluster.write(secret, &mut stored) {
                 Ok(()) => {
-                    self.keep_copy(&stored.content);
+                    self.update_copy(&stored.content);
                     return Ok(());
                 }
                 Err(error) if is_lost_race(&error) && attempts < ATTEMPTS_MAX => attempts += 1,
@@ -105,13 +113,16 @@ impl SharedDocument {
     }
 
     /// The Secret has the truth, so a full disk costs only the copy.
-    fn keep_copy(&self, content: &Value) {
-        if !content.is_null()
-            && let Err(error) = self.write_file(content)
-        {
-            tracing::warn!(
-                "cannot copy the cluster's accounts for this server's backups: {error:#}"
-            );
+    fn update_copy(&self, content: &Value) {
+        if content.is_null() {
+            return;
+        }
+        let updated = match self.keeps_copy {
+            true => self.write_file(content),
+            false => files::remove(&self.path).map_err(Into::into),
+        };
+        if let Err(error) = updated {
+            tracing::warn!("cannot update this server's copy of the accounts: {error:#}");
         }
     }
 }

@@ -56,6 +56,9 @@ pub struct Item {
     pub location: PathBuf,
     /// Whether the command has only detached it from its container. It is then not the trash's to erase.
     pub is_left_in_place: bool,
+    /// For a path of the host: the directory that it was in, without links.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    real_parent: Option<PathBuf>,
 }
 
 /// The place that data came from.
@@ -105,6 +108,14 @@ impl Origin {
 }
 
 impl Item {
+    fn new(origin: Origin, location: PathBuf, is_left_in_place: bool) -> Self {
+        let real_parent = match &origin {
+            Origin::Path(path) => path.parent().map(resolve),
+            Origin::Volume { .. } => None,
+        };
+        Self { origin, location, is_left_in_place, real_parent }
+    }
+
     /// Reports whether it is still in the trash. A path that cannot be examined may be.
     #[must_use]
     pub fn is_present(&self) -> bool {
@@ -114,6 +125,12 @@ impl Item {
     /// Moves it to `target`, and deletes whatever is there.
     pub fn put_back(&self, target: &Path) -> Result<()> {
         let parent = target.parent().unwrap_or(target);
+        // A container may have put a link there since, which root would follow to the host's own files.
+        if let Some(real) = self.real_parent.as_ref().filter(|real| **real != resolve(parent)) {
+            let cause = format!("its directory is no longer {}: remove the link", real.display());
+            return Err(FileError::at("bring back", target)(io::Error::other(cause)).into());
+        }
+
         fs::create_dir_all(parent).map_err(FileError::at("create", parent))?;
         remove(target)?;
         fs::rename(&self.location, target).map_err(FileError::at("bring back", target))?;
@@ -214,13 +231,13 @@ impl OpenEntry {
 
     /// Notes data that stays at `path`, and that a return gives back to its container.
     pub fn note(&mut self, origin: Origin, path: &Path) -> Result<()> {
-        self.entry.items.push(Item { origin, location: path.to_owned(), is_left_in_place: true });
+        self.entry.items.push(Item::new(origin, path.to_owned(), true));
         self.save()
     }
 
     /// The item is stored before the move, so that a crash leaves no data without its entry.
     fn move_to(&mut self, origin: Origin, path: &Path, location: PathBuf) -> Result<()> {
-        self.entry.items.push(Item { origin, location: location.clone(), is_left_in_place: false });
+        self.entry.items.push(Item::new(origin, location.clone(), false));
         let rename = || fs::rename(path, &location).map_err(FileError::at("keep", path));
         if let Err(error) = self.save().and_then(|()| Ok(rename()?)) {
             self.entry.items.pop();
@@ -249,6 +266,12 @@ impl Deref for OpenEntry {
     fn deref(&self) -> &Entry {
         &self.entry
     }
+}
+
+/// Returns a path with the links resolved in the part of it that exists.
+fn resolve(path: &Path) -> PathBuf {
+    let from = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
+    path.ancestors().find_map(from).unwrap_or_else(|| path.to_owned())
 }
 
 fn lock(directory: &Path) -> Result<File> {

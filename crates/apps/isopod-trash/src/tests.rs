@@ -27,6 +27,26 @@ fn ids(trash: &Trash) -> Vec<String> {
 }
 
 #[test]
+fn data_follows_only_the_links_that_it_has_left_through() {
+    let root = data_root();
+    let at = |path: &str| root.path().join(path);
+    fs::create_dir_all(at("real")).unwrap();
+    fs::create_dir_all(at("etc/ssh")).unwrap();
+    std::os::unix::fs::symlink(at("real"), at("home")).unwrap();
+    let data = at("home/data/ssh");
+    let entry = delete(root.path(), &data);
+
+    fs::remove_dir(at("real/data")).unwrap();
+    std::os::unix::fs::symlink(at("etc"), at("real/data")).unwrap();
+    assert!(entry.items[0].put_back(&data).is_err());
+    assert!(!at("etc/ssh/rows").exists());
+
+    fs::remove_file(at("real/data")).unwrap();
+    entry.items[0].put_back(&data).unwrap();
+    assert!(at("real/data/ssh/rows").exists());
+}
+
+#[test]
 fn data_comes_back_from_any_file_system_and_leaves_nothing() {
     let (root, other) = (data_root(), tempfile::tempdir_in("/dev/shm").unwrap());
     let trash = Trash::of(root.path());

@@ -84,6 +84,7 @@ async function variables(place: Place): Promise<void> {
   await page.getByRole("textbox", { name: "Name" }).fill("API_KEY");
   await page.getByRole("textbox", { name: "Value" }).fill("hunter2");
   await confirm("Set variable");
+  await see("changes no service", page.locator(".toasts"));
   await row("API_KEY").waitFor();
   assert.equal((await stored())[0].name, "API_KEY");
   assert.equal(await page.getByRole("textbox", { name: "Value" }).inputValue(), "");

@@ -23,12 +23,14 @@ function mockEngine(socket: string): http.Server {
     Command: MARKUP,
     State: "created",
     Status: MARKUP,
-    Labels: { "com.docker.compose.project": MARKUP },
+    Labels: { "com.docker.compose.project": MARKUP, "com.docker.compose.config-hash": "1" },
   };
   const server = http.createServer((request, response) => {
-    const isList = request.url?.startsWith("/containers/json");
+    const isList = request.url?.includes("/containers/json");
+    // Like Docker's engine, it has none of isopod's own routes.
+    const failure = /^\/(v1|isopod)\//.test(request.url ?? "") ? 404 : 500;
     response
-      .writeHead(isList ? 200 : 500)
+      .writeHead(isList ? 200 : failure)
       .end(JSON.stringify(isList ? [container] : { message: MARKUP }));
   });
   return server.listen(socket);

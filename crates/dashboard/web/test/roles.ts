@@ -97,7 +97,9 @@ export function roleTests(): void {
       } finally {
         await isopod("kubectl", "delete", "deployment", "vault", "--ignore-not-found");
         const flags = ["--project-name=vault", `--cluster=${place === "cluster"}`];
-        await isopod("down", ...flags, "--volumes", "--accept=stop");
+        const volumes = place === "engine" ? ["--volumes"] : [];
+        await isopod("down", ...flags, ...volumes, "--accept=stop");
+        await isopod("kubectl", "delete", "namespace", "vault", "--ignore-not-found");
         await rm(DIRECTORY, { recursive: true, force: true });
       }
     });

@@ -24,6 +24,7 @@ use crate::authorize::{Access, authorize};
 use crate::changes::check_name;
 use crate::operations::queue::Queue;
 use crate::people::Registry;
+use crate::place::Search;
 
 const ROLE_APPLICATIONS_MAX: usize = 200;
 
@@ -94,7 +95,8 @@ pub(super) fn check_role(role: &Role) -> Result<(), Problem> {
     }
     names.into_keys().try_for_each(|name| match parent_of(name) {
         Some(parent) => {
-            let message = format!("{name} is a preview or a fork: a role for {parent} covers it");
+            let message =
+                format!("{name} is a copy: give a role for {parent}, which covers its previews");
             Err(Problem::new(Code::Invalid, message))
         }
         None => check_name(name),
@@ -114,8 +116,8 @@ pub(super) async fn domain(
     .await
 }
 
-/// Has the proxy serve the API at a domain, or at none. If it cannot, nothing is changed. Leaving a
-/// domain ends all people's sessions, tokens and invitations.
+/// Has the proxy serve the API at a domain, or at none. If it cannot, the domain stays. The request to
+/// leave one ends all people's sessions, tokens and invitations.
 #[utoipa::path(put, path = "/v1/domain", request_body = SiteDomain, responses((status = OK, body = Exposure), (status = "default", body = Problem)))]
 pub(super) async fn set_domain(
     State(queue): State<Arc<Queue>>,
@@ -133,16 +135,25 @@ pub(super) async fn set_domain(
     }
 
     let file = data_root(&queue)?.join("proxy").join(SITE_DOMAIN_FILE);
-    let exposed = compute(&queue, Scope::default(), async move |search| {
-        let former = exposure(search.engine.proxy().status().await?).url;
-        Ok((former, expose(search.engine, file, domain).await?))
-    });
-    let (former, exposure) = exposed.await?;
-
-    // Browsers and clients would send their secrets to whoever gets the former domain next.
-    if former.is_some() && former != exposure.url {
+    let former = url(&queue).await?;
+    let stays = |url: &Url| {
+        domain.as_deref().zip(url.host_str()).is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
+    };
+    // Browsers and clients would send their secrets to whoever gets the former domain next. This comes first,
+    // since a repeated request would no longer know that domain.
+    if former.as_ref().is_some_and(|url| !stays(url)) {
         registry(&queue)?.call(|people, _| people.sign_out_all()).await?;
     }
+
+    let change = async move |search: &Search<'_>| expose(search.engine, file, domain).await;
+    let exposure = compute(&queue, Scope::default(), change).await?;
+
+    let present: Option<Url> = exposure.url.as_deref().map(str::parse).transpose()?;
+    let noted = registry(&queue)?.call(move |people, _| {
+        let [former, present] = [&former, &present].map(|url| url.as_ref().and_then(Url::host_str));
+        people.replace_domain(former, present)
+    });
+    noted.await?;
     Ok(Json(exposure))
 }
 
@@ -160,12 +171,16 @@ pub(super) fn registry(queue: &Queue) -> Result<&Registry> {
 
 /// Returns the address at which the proxy serves the API and the page.
 pub(super) async fn origin(queue: &Queue) -> Result<Url> {
+    let missing =
+        || Problem::new(Code::Conflict, "the site has no domain: run `isopod site expose`");
+    Ok(url(queue).await?.ok_or_else(missing)?)
+}
+
+async fn url(queue: &Queue) -> Result<Option<Url>> {
     let asked = compute(queue, Scope::default(), async |search| {
         Ok(exposure(search.engine.proxy().status().await?).url)
     });
-    let missing =
-        || Problem::new(Code::Conflict, "the site has no domain: run `isopod site expose`");
-    Ok(asked.await?.ok_or_else(missing)?.parse()?)
+    Ok(asked.await?.map(|text| text.parse()).transpose()?)
 }
 
 async fn expose(engine: &Client, file: PathBuf, domain: Option<String>) -> Result<Exposure> {

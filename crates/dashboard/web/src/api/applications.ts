@@ -55,7 +55,7 @@ export function namespaceOf({ place }: Pick<AppHealth, "place">): string | undef
 function roleIn(role: Role, name: string): ApplicationRole {
   if (role === "admin") return role;
   if (!("member" in role)) return "deployer" in role ? "deployer" : "viewer";
-  // An application's name covers its previews and forks.
+  // An application's name covers its previews.
   return role.member[name.split("--")[0] ?? name] ?? "viewer";
 }
 

@@ -24,6 +24,12 @@ export class Outcome {
   get warnings(): string[] {
     return this.events.filter(({ kind }) => kind === "warning").map(({ text = "" }) => text);
   }
+
+  /** The server's own account of the result. */
+  get lastStep(): string {
+    const steps = this.events.filter(({ kind }) => kind === "progress" || kind === "notice");
+    return steps.at(-1)?.text?.trim() ?? "";
+  }
 }
 
 /** A refusal that the user's consent lifts. */

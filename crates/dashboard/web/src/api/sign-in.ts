@@ -2,7 +2,7 @@
 
 import type { ClientCode, SignInMethod, SignInMethods, TokenSecret } from "../../generated/schema";
 import { poll } from "./live";
-import { request, storeSessionKey } from "./transport";
+import { hasSessionKey, request, storeSessionKey } from "./transport";
 
 const SITE = "site/engine/v1";
 
@@ -107,5 +107,7 @@ async function finish(ceremony: string, proof: object): Promise<void> {
   const options = { method: "POST", body: { ceremony, proof } };
   const { secret } = await request<TokenSecret>(`${SITE}/sign-in/finish`, options);
   sessionStorage.removeItem(INVITATION_ITEM);
+  // An earlier session must not outlive its place in this browser. Usually there is none.
+  if (hasSessionKey()) await request(`${SITE}/session`, { method: "DELETE" }).catch(() => {});
   storeSessionKey(secret);
 }

@@ -11,6 +11,8 @@ import { Notice } from "./states";
 const TOAST_MS = 5000;
 
 export interface Action {
+  /** Whether the message at its end also has the last step that the server has reported. */
+  quotesServer?: boolean;
   /** The label of its button. */
   verb: string;
   icon: IconName;
@@ -84,7 +86,8 @@ export function showDialog(title: string, content: ComponentChildren): void {
 async function perform(action: Action, amount: number): Promise<void> {
   const result = await action.run(amount).finally(refresh);
   const warnings = result instanceof Outcome ? result.warnings : [];
-  if (action.done) setToast({ text: [action.done, ...warnings].join(" ") });
+  const quote = action.quotesServer && result instanceof Outcome ? [result.lastStep] : [];
+  if (action.done) setToast({ text: [action.done, ...quote, ...warnings].join(" ") });
 }
 
 /** Reports a failure, or asks about the losses for which the server has refused an action. */

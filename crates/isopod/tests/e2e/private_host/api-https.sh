@@ -44,7 +44,7 @@ fails 'only an admin' client down --accept stop
 fails 'needs --host ssh' client exec web true
 ISOPOD_TOKEN=$viewer client releases
 ISOPOD_TOKEN=$viewer fails 'a viewer may not' client rollback
-isopod site tokens ls -o json | jq -e 'map(.last_used != null) == [true, true]'
+isopod site tokens ls -o json | jq -e 'map(select(.kind == "token") | .last_used != null) == [true, true]'
 
 # Neither side takes the other's domain.
 fails 'nothing was changed' isopod site expose shop.localhost

@@ -37,7 +37,7 @@ const MEANINGS: [(&str, &str); 15] = [
 
 /// Variables that only the build, the tests or isopod's own processes set.
 const INTERNAL: &str = "AUTOLOGIN COMMIT ENGINE_FLAGS FAIL_POINT GIT_PASSWORD GIT_USERNAME LIMITED_KEY \
-    PARENT_LOG_LEVEL REMOTE_NAME SSH_SFTP STOP_POINT TEST_DIGEST TTY VERSION";
+    LIMITED_KEY_TERMS PARENT_LOG_LEVEL REMOTE_NAME SSH_SFTP STOP_POINT TEST_DIGEST TTY VERSION";
 
 /// Returns the quoted names in the product's sources, Ruby's included.
 fn names_in_sources() -> BTreeSet<String> {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use isopod_kube_addons::HttpRoute;
-use isopod_kube_client::{Client, Query, Resource};
+use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_compose::{Application, PROJECT_LABEL};
 use isopod_kube_operations::objects;
+use isopod_kube_types::core::Secret;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Meta};
+use serde::Deserialize;
 
 use super::super::model::is_of;
 use crate::gateway_api::http_routes;
@@ -16,7 +18,14 @@ use crate::gateway_api::http_routes;
 /// The projects that a domain's owner lets use other paths of it, separated by commas.
 const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 
-/// Fails if a service would claim a domain that another project, Ingress or HTTPRoute has.
+/// The part of the site's accounts that names the domains of its dashboard.
+#[derive(Deserialize)]
+struct Accounts {
+    #[serde(default)]
+    domains: BTreeSet<String>,
+}
+
+/// Fails if a service would claim a domain that the site or another project, Ingress or HTTPRoute has.
 pub(in crate::compose) async fn check(
     client: &Client,
     project: &str,
@@ -25,6 +34,11 @@ pub(in crate::compose) async fn check(
     let wanted = ingresses(application)?;
     if wanted.is_empty() {
         return Ok(());
+    }
+
+    // A node that does not serve the dashboard would give its visitors, and their sessions, to the service.
+    if let Some(host) = site_domains(client).await?.intersection(&hosts_of(&wanted)).next() {
+        bail!("the domain {host} is the site's own: choose another, or see `isopod site expose`");
     }
 
     let existing = list_all(client).await?;
@@ -73,6 +87,19 @@ fn ingresses(application: &Application) -> Result<Vec<Ingress>> {
     let all = application.services.iter().flat_map(|component| &component.objects);
     let wanted = all.filter(|object| is_of(object, &Resource::INGRESSES));
     Ok(wanted.map(Ingress::from_json).collect::<Result<_, _>>()?)
+}
+
+async fn site_domains(client: &Client) -> Result<BTreeSet<String>> {
+    let found =
+        match client.find(&Resource::SECRETS, &Key::new("kube-system", "isopod-accounts")).await {
+            // Such a user has a kubeconfig, and can write any Ingress without a release.
+            Err(error) if error.code() == 403 => None,
+            found => found?,
+        };
+    let Some(object) = found else { return Ok(BTreeSet::new()) };
+    let secret = Secret::from_json(&object)?;
+    let document = secret.data.get("document").map_or(&[][..], |bytes| &bytes.0);
+    Ok(serde_json::from_slice::<Accounts>(document)?.domains)
 }
 
 async fn list_all(client: &Client) -> Result<Vec<Ingress>> {

@@ -34,6 +34,8 @@ export function VariablesTab({ application: project }: { application: Applicatio
       subject: `variable ${draft.name}`,
       warning: (exists ? "Its stored value is lost. " : "") + effect,
       done: `Set ${draft.name}${when}`,
+      // Only the server knows whether a service uses it.
+      quotesServer: isReleased,
       async run() {
         const outcome = await store(draft.name, draft.value);
         setDraft({ name: "", value: "" });

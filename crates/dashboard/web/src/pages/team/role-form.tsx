@@ -19,7 +19,7 @@ export function RoleForm({ initial, verb, onSubmit, children }: RoleFormProps) {
   const [isAdmin, setAdmin] = useState(initial === "admin");
   const [grants, setGrants] = useState(grantsOf(initial));
   const applications = useLive(applicationList).data?.applications ?? [];
-  // A preview or a fork has the roles of its application.
+  // A preview has the roles of its application, and a fork is only for the site's admins.
   const names = applications.filter((it) => !it.preview_of && !it.fork).map(({ name }) => name);
 
   const submit = (event: Event) => {
