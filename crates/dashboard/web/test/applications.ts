@@ -178,6 +178,8 @@ async function exercise(place: Place, ...steps: ((place: Place) => Promise<void>
     await releaseGallery(place, "shop/web:1.4");
     await releaseGallery(place, "shop/db:16");
     for (const step of steps) await step(place);
+    // After a reload, the local page's navigation asks which parts run.
+    for (const probe of ["engine/_ping", "cluster/version"]) routes.delete(`/api/${probe}`);
     assert.deepEqual(
       [...routes].filter((route) => !OWN_ROUTES.test(route)),
       [],
@@ -185,7 +187,8 @@ async function exercise(place: Place, ...steps: ((place: Place) => Promise<void>
   } finally {
     page.off("request", note).off("websocket", note);
     // After a push it is a server's application.
-    const consents = ["--accept=stop", "--accept=delete:gallery_photos"];
+    const volume = place === "engine" ? "gallery_photos" : "photos";
+    const consents = ["--accept=stop", `--accept=delete:${volume}`];
     await onGallery(place, "down", "--volumes", "--remove-orphans", ...consents);
     await rm("/run/share", { recursive: true, force: true });
   }
