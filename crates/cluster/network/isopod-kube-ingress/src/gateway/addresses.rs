@@ -2,16 +2,31 @@
 //!
 //! The specification lets Gateways share addresses only if all their listeners are distinct (see
 //! `GatewaySpec.listeners`). Any other Gateway is *private*: it has an address inside the cluster.
+//!
+//! A listener's status records the protocol and hostname that it holds at the nodes' addresses. That
+//! record does not depend on whether the listener is served, so a missing certificate, a closed port
+//! or an outage of the nodes gives the host to nobody else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use isopod_kube_types::{Condition, Conditions, Key, Meta};
+use isopod_kube_types::{Key, Meta};
 
 use super::listeners::{check_gateway, check_port};
-use super::status::PRIVATE;
 use super::types::{Gateway, Listener};
-use super::verdict::{ACCEPTED, PROGRAMMED};
+use super::verdict::CONFLICTED;
+
+/// The start of the message that records a listener's claim.
+const HOLDS: &str = "At the nodes' addresses, this Gateway holds";
+
+/// The verdict on a listener's claim to its port and hostname.
+pub(super) struct Claim {
+    pub(super) gateway: Key,
+    /// The listener's position in its Gateway.
+    pub(super) position: usize,
+    /// False if another Gateway holds them.
+    pub(super) is_held: bool,
+}
 
 /// Returns the private ones among the Gateways of our classes.
 ///
@@ -38,56 +53,46 @@ pub fn private_gateways(
     private
 }
 
-/// Returns the listeners of public Gateways whose port and hostname another one holds, by position.
+/// Judges the listeners of public Gateways.
 ///
-/// The listener that had them first keeps them, so that no edit takes a host from another Gateway.
-pub(super) fn displaced_listeners(public: &[Arc<Gateway>]) -> Vec<(Key, usize)> {
+/// The Gateway that had a port and hostname first keeps them, so that no edit takes a host from another Gateway.
+pub(super) fn judge_claims(public: &[Arc<Gateway>]) -> Vec<Claim> {
     let mut listeners = Vec::new();
     for gateway in public {
         for (position, listener) in claiming(gateway) {
-            let rank = (Standing::of(gateway, listener), gateway.created(), gateway.key());
+            let own = claim_record(listener);
+            let is_new = !claim_records(gateway).any(|record| record == own);
+            let rank = (is_new, gateway.created(), gateway.key());
             listeners.push((rank, position, claim(listener)));
         }
     }
     listeners.sort();
 
     let mut holders = BTreeMap::new();
-    let mut displaced = Vec::new();
-    for ((_, _, key), position, claim) in listeners {
-        if *holders.entry(claim).or_insert_with(|| key.clone()) != key {
-            displaced.push((key, position));
-        }
+    let mut claims = Vec::new();
+    for ((_, _, gateway), position, claim) in listeners {
+        let is_held = *holders.entry(claim).or_insert_with(|| gateway.clone()) == gateway;
+        claims.push(Claim { gateway, position, is_held });
     }
-    displaced
+    claims
 }
 
-/// The right of a listener to its port and hostname, the strongest first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
-    Accepted,
-    /// It was accepted before the Gateway's last edit, which may have changed its hostname.
-    Edited,
-    New,
-}
-
-impl Standing {
-    fn of(gateway: &Gateway, listener: &Listener) -> Self {
-        let status = gateway.status.listeners.iter().find(|status| status.name == listener.name);
-        match status.and_then(|status| holding(&status.conditions, ACCEPTED)) {
-            Some(it) if it.observed_generation == gateway.meta().generation => Self::Accepted,
-            Some(_) => Self::Edited,
-            None => Self::New,
-        }
+/// Returns the message of the condition `Conflicted` for a listener that holds its claim.
+pub(super) fn claim_record(listener: &Listener) -> String {
+    match claim(listener) {
+        (protocol, "") => format!("{HOLDS} {protocol} without a hostname"),
+        (protocol, hostname) => format!("{HOLDS} {protocol} for {hostname}"),
     }
 }
 
-/// Returns whether the status says that a Gateway is served at the nodes' addresses.
+fn claim_records(gateway: &Gateway) -> impl Iterator<Item = &str> {
+    let conditions = gateway.status.listeners.iter().flat_map(|it| it.conditions.iter());
+    let conflicts = conditions.filter(|it| it.r#type.as_str() == CONFLICTED);
+    conflicts.map(|it| it.message.as_str()).filter(|message| message.starts_with(HOLDS))
+}
+
 fn was_public(gateway: &Gateway) -> bool {
-    holding(&gateway.status.conditions, PROGRAMMED).is_some_and(|it| it.message != PRIVATE)
-}
-
-fn holding<'a>(conditions: &'a Conditions, name: &str) -> Option<&'a Condition> {
-    conditions.iter().find(|condition| condition.r#type.as_str() == name && condition.is_true())
+    claim_records(gateway).next().is_some()
 }
 
 /// Returns the listeners that could be served, with their positions.

@@ -40,6 +40,8 @@ pub(super) struct ListenerVerdict {
     pub(super) invalid_kind: Option<Objection>,
     pub(super) invalid_certificate: Option<Objection>,
     pub(super) is_conflicted: bool,
+    /// Whether its port and hostname at the nodes' addresses are its Gateway's, served or not.
+    pub(super) holds_claim: bool,
     pub(super) takes_http_routes: bool,
     pub(super) certificates: Vec<Certificate>,
     pub(super) attached_routes: i64,
@@ -123,6 +125,7 @@ impl ListenerVerdict {
             invalid_kind,
             invalid_certificate,
             is_conflicted,
+            holds_claim: false,
             takes_http_routes,
             certificates,
             attached_routes: 0,

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use isopod_kube_types::{Condition, Key, Map, Meta};
 use isopod_proxy::{Config, PathMatch, Route, Router};
 
+use self::addresses::Claim;
 pub use self::addresses::private_gateways;
 use self::attachment::Site;
 use self::listeners::GatewayVerdict;
@@ -125,7 +126,7 @@ impl Plan {
             }
         }
 
-        plan.refuse_displaced_listeners();
+        plan.assign_claims();
 
         // The proxy prefers the more specific host, and then the longer path. Of the remaining ties,
         // the specification gives each to the oldest HTTPRoute, and then to the first by name.
@@ -168,15 +169,19 @@ impl Plan {
         self.fill(&Frontend::Nodes, config);
     }
 
-    fn refuse_displaced_listeners(&mut self) {
+    /// Gives each port and hostname of the nodes' addresses to one Gateway.
+    fn assign_claims(&mut self) {
         let public = self.gateways.values().filter(|verdict| !verdict.is_private);
         let public = Vec::from_iter(public.map(|verdict| Arc::clone(&verdict.gateway)));
-        for (key, position) in addresses::displaced_listeners(&public) {
-            let verdict = self.gateways.get_mut(&key).expect("it is one of these Gateways");
+        for Claim { gateway, position, is_held } in addresses::judge_claims(&public) {
+            let verdict = self.gateways.get_mut(&gateway).expect("it is one of these Gateways");
             let listener = &mut verdict.listeners[position];
-            let message = "A listener of another Gateway has the same port and hostname";
-            listener.is_conflicted = true;
-            listener.refusal.get_or_insert(Objection::new("HostnameConflict", message));
+            listener.holds_claim = is_held;
+            if !is_held {
+                let message = "A listener of another Gateway has the same port and hostname";
+                listener.is_conflicted = true;
+                listener.refusal.get_or_insert(Objection::new("HostnameConflict", message));
+            }
         }
     }
 

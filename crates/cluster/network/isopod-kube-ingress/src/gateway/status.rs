@@ -8,14 +8,15 @@ use std::sync::Arc;
 use isopod_kube_types::{Condition, Conditions, Kind, Meta, Time};
 
 use super::Plan;
+use super::addresses::claim_record;
 use super::listeners::{GatewayVerdict, ListenerVerdict, check_class};
 use super::types::{
     GROUP, Gateway, GatewayClass, HttpRoute, ListenerStatus, ParentStatus, RouteKind,
 };
-use super::verdict::{ACCEPTED, Objection, PROGRAMMED, RESOLVED_REFS, condition};
+use super::verdict::{ACCEPTED, CONFLICTED, Objection, PROGRAMMED, RESOLVED_REFS, condition};
 
-/// The message of a private Gateway that is programmed. A later plan recognises the Gateway by it.
-pub(super) const PRIVATE: &str = "Served only inside the cluster, since a listener has had the port and hostname \
+/// The message of a private Gateway that is programmed.
+const PRIVATE: &str = "Served only inside the cluster, since a listener has had the port and hostname \
     of an older Gateway's. For the nodes' addresses, give each listener a hostname of its own, and \
     then delete the Service in kube-system that has this Gateway's address";
 
@@ -133,11 +134,12 @@ fn listener_conditions(
     let invalid = verdict.why_not_served(listener).map(|it| it.clone().with_reason("Invalid"));
     let pending = pending.map(|it| it.clone().with_reason("Pending"));
     let conflict = if listener.is_conflicted { "HostnameConflict" } else { "NoConflicts" };
+    let record = if listener.holds_claim { claim_record(&listener.spec) } else { String::new() };
     vec![
         condition(ACCEPTED, listener.refusal.as_ref()),
         condition(RESOLVED_REFS, unresolved),
         condition(PROGRAMMED, invalid.or(pending).as_ref()),
-        Condition::new("Conflicted".into(), listener.is_conflicted, conflict, ""),
+        Condition::new(CONFLICTED.into(), listener.is_conflicted, conflict, &record),
     ]
 }
 

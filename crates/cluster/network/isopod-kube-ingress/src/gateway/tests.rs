@@ -13,7 +13,7 @@ use isopod_kube_types::{Conditions, Json, Key, Meta, Time};
 use isopod_proxy::{Config, Middleware, RequestView, Route, Router};
 use serde_json::{Value, json};
 
-use super::{GatewayAddress, Objects, Plan, private_gateways};
+use super::{Gateway, GatewayAddress, Objects, Plan, private_gateways};
 use crate::{Cluster, Reach};
 
 const WEB: &str = "{name: web, port: 80, protocol: HTTP}";
@@ -121,6 +121,18 @@ impl World {
         let mut config = Config::default();
         self.plan().add_to(&mut config);
         config
+    }
+
+    /// Writes the status of each Gateway, which must all be public.
+    #[track_caller]
+    fn settle(&mut self) {
+        assert_eq!(private_gateways(&self.0.gateways, |_| false), []);
+        let plan = self.plan();
+        for gateway in &mut self.0.gateways {
+            if let Some(updated) = plan.gateway_status(gateway, Time::from_seconds(1)) {
+                *gateway = Arc::new(updated);
+            }
+        }
     }
 
     /// Returns the reasons of the Events.
@@ -406,25 +418,13 @@ fn a_gateway_whose_listener_collides_with_an_older_ones_is_private() {
 
 #[test]
 fn an_edit_takes_no_host_from_another_public_gateway() {
-    /// Writes the status of each Gateway, which must all be public.
-    fn settle(world: &mut World) {
-        assert!(private_gateways(&world.0.gateways, |_| false).is_empty());
-        let plan = world.plan();
-        for gateway in &mut world.0.gateways {
-            Arc::make_mut(gateway).status.addresses = vec![GatewayAddress::default()];
-            if let Some(updated) = plan.gateway_status(gateway, Time::from_seconds(1)) {
-                *gateway = Arc::new(updated);
-            }
-        }
-    }
-
     let listener = |host| format!("{{name: {host}, port: 80, protocol: HTTP, hostname: {host}}}");
     let mut world = World::new(&listener("a"))
         .route("a", &all_to("v1"))
         .route("b", &format!("parentRefs: [{{name: newer}}], {}", all_to("v2")));
     let spec = format!("gatewayClassName: own, listeners: [{}]", listener("b"));
     world.0.gateways.push(object("newer", &spec));
-    settle(&mut world);
+    world.settle();
 
     // The older Gateway adds the host of the newer one, which later gets an edit of its own.
     let taken = world.0.gateways[1].spec.listeners[0].clone();
@@ -432,12 +432,50 @@ fn an_edit_takes_no_host_from_another_public_gateway() {
     for edited in [0, 1] {
         Arc::make_mut(&mut world.0.gateways[edited]).metadata.generation += 1;
         world.check("a/ => v1\nb/ => v2");
-        settle(&mut world);
+        world.settle();
         world.check("a/ => v1\nb/ => v2");
     }
 
     world.0.gateways.pop();
     world.check("b/ => v1");
+}
+
+#[test]
+fn a_gateway_keeps_its_host_while_it_is_not_served() {
+    let secure = |name, secret| {
+        let tls = format!("tls: {{certificateRefs: [{{name: {secret}}}]}}");
+        format!("{{name: {name}, port: 443, protocol: HTTPS, hostname: b, {tls}}}")
+    };
+    let edit = |world: &mut World, position: usize, listeners: &str| {
+        let edited: Arc<Gateway> = object("edited", &format!("listeners: [{listeners}]"));
+        let gateway = Arc::make_mut(&mut world.0.gateways[position]);
+        gateway.spec.listeners.clone_from(&edited.spec.listeners);
+        gateway.metadata.generation += 1;
+    };
+
+    // In the last case, only the nodes' addresses are missing.
+    for (secret, closure) in [("gone", None), ("tls", Some("closed")), ("tls", None)] {
+        let mut world = World::new(WEB)
+            .route("a", &all_to("v1"))
+            .route("b", &format!("parentRefs: [{{name: newer}}], {}", all_to("v2")));
+        let spec = format!("gatewayClassName: own, listeners: [{}]", secure("own", secret));
+        world.0.gateways.push(object("newer", &spec));
+        world.0.https_closure = closure.map(String::from);
+        world.settle();
+
+        edit(&mut world, 0, &format!("{WEB}, {}", secure("taken", "tls")));
+        world.settle();
+        if secret == "gone" {
+            world.check("https:b/ => 404");
+        }
+
+        // Both are edited at once, and the owner renames its listener.
+        world.0.https_closure = None;
+        edit(&mut world, 0, &format!("{WEB}, {}", secure("taken", "tls")));
+        edit(&mut world, 1, &secure("renamed", "tls"));
+        world.settle();
+        world.check("a/ => v1\nhttps:b/ => v2");
+    }
 }
 
 #[test]

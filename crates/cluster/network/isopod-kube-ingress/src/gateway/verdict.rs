@@ -4,6 +4,7 @@ use isopod_kube_network::unknown_fields;
 use isopod_kube_types::{Condition, OtherFields};
 
 pub(super) const ACCEPTED: &str = "Accepted";
+pub(super) const CONFLICTED: &str = "Conflicted";
 pub(super) const PROGRAMMED: &str = "Programmed";
 pub(super) const RESOLVED_REFS: &str = "ResolvedRefs";
 
