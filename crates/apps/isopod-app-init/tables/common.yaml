@@ -1,13 +1,19 @@
 # The rules that follow a language's own.
 # A program that ignores PORT has its port in its settings, in the default of a flag, or at least in its README.
 - if: &port_is_open and .guessed_port (not .port)
+  source: '.*'
+  match: '(?i)(?:\b|_)(?:addr(?:ess)?|bind|listen)\b[^\n\d]{0,40}["'' ](?:localhost|127\.0\.0\.1):(\d{4,5})["''\n]'
+  except: &other_ports '25|443|465|587|1025|2525|3306|5432|5672|6060|6379|9200|11211|27017'
+  as: port
+  set: {loopback: '{{.path}}'}
+- if: *port_is_open
   source: '.*\.(?:ya?ml|toml|json|conf|ini|properties)|\.env\..*'
   match: '(?im)^\s*"?(?:(?:app|http|listen|server|web)[._]?)?port"?\s*[:=]\s*"?(\d{4,5})\b'
-  except: &other_ports '25|443|465|587|1025|2525|3306|5432|5672|6379|9200|11211|27017'
+  except: *other_ports
   as: port
 - if: *port_is_open
   source: '.*'
-  match: '(?:\b(?:(?i:(?:default|http|listen|server)_?)?(?:[pP]ort|PORT)\b|"(?:addr|listen)")[^\n\d]{0,60}?["= (:](?:[\d.]{7,9}:)?)(80|\d{4,5})\b'
+  match: '(?:(?:\b(?i:(?:default|http|listen|server)_?)?(?:[pP]ort|PORT)\b|"(?:addr|bind|listen|\w+_PORT)")[^\n\d]{0,60}?["= (:](?:[\d.]{7,9}:)?)(80|\d{4,5})\b'
   except: *other_ports
   as: port
 - {if: *port_is_open, file: '(?i:readme.*)', match: 'http://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d{2,5})', as: port}
@@ -15,10 +21,33 @@
   note: 'the source names no port: unless the program listens on {{or .usual_port "8000"}}, pass --port'
 - {if: not .own_dockerfile, set: {port: '{{or .usual_port "8000"}}'}}
 - if: and .loopback .web (not .own_dockerfile)
-  set: {inner_port: '{{.port}}', check: "bash -c ': </dev/tcp/localhost/{{.port}}'"}
+  source: '.*'
+  match: '(?i)(?:admin|debug|management|metrics|pprof)[\w.-]*(?:\(\w+)?["'' :=(,]+(?:localhost|127\.0\.0\.1)|(?:localhost|127\.0\.0\.1):\d+", *\w*(?:admin|debug|metrics|pprof)'
+  replace: {loopback: ''}
+  note: '{{.path}} has a private port, so nothing on 127.0.0.1 is published: the one for visitors must be on 0.0.0.0'
+- if: and .loopback .web (not .own_dockerfile)
+  set: {inner_port: '{{.port}}', check: 'sh /relay.sh </dev/null'}
   replace: {port: '{{if eq .port "8000"}}8001{{else}}8000{{end}}'}
   add: {packages: socat}
   note: '{{.loopback}} listens on 127.0.0.1, so the image has a relay, through which visitors reach it'
+# A program may have its own names for the address on which it listens.
+- if: not (or .site .own_dockerfile)
+  reads: '(?:APP|HTTP|LISTEN|SERVER|WEB)_PORT'
+  each: true
+  add: {defaults: '{{.it}}={{or .inner_port .port}}'}
+- if: and (eq .language "Go" "Rust") (not .own_dockerfile)
+  reads: '(?:(?:APP|LISTEN|SERVER)_)?HOST'
+  each: true
+  add: {defaults: '{{.it}}=0.0.0.0'}
+# The program ends without these variables, if it reads them as it starts.
+- if: not (or .site .own_dockerfile)
+  source: '.*\.py'
+  match: '(?m)^[^#\n]*\b(?:environ\[|config\(|env(?:\.(?:str|int|bool|list))?\()["'']([A-Z][A-Z0-9_]*)["''](?:, *cast=\w+)?[)\]](?:[^ ]| [^=]|$)'
+  each: true
+  add: {required: '{{.it}}'}
+- {if: .required, source: '.*\.py', match: '["'']([A-Z][A-Z0-9_]*)["''] (?:not )?in (?:os\.)?environ', each: true, add: {optional: '{{.it}}'}}
+- {if: .required, source: '.*\.py', match: 'if (?:not )?(?:os\.)?(?:getenv|environ\.get)\(["'']([A-Z][A-Z0-9_]*)', each: true, add: {optional: '{{.it}}'}}
+- {if: not .own_dockerfile, source: '.*\.rs', match: 'var\("([A-Z][A-Z0-9_]*)"\)\s*(?:\.(?:expect|unwrap)\(|\?)', each: true, add: {required: '{{.it}}'}}
 - if: and .site (not .own_dockerfile)
   set: {check: 'wget -q --spider http://127.0.0.1:{{.port}}/.health'}
 # A bare connection logs nothing, whichever hosts and paths the program accepts. The container's own

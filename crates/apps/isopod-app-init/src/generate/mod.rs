@@ -30,6 +30,8 @@ const DEFAULT_PORT: &str = "8000";
 /// A pattern for the directories that have no project's main program.
 const SIDE_DIRECTORIES: &str =
     r"[._].*|docs?|examples?|samples?|demos?|tests?|e2e|scripts?|tools?|vendor|templates?";
+/// A pattern for the variables whose public example would be a known secret, or turn a guard off.
+const DEVELOPMENT_VARIABLES: &str = "ADMIN|ALLOW|AUTH|CORS|CRED|DEBUG|DEV|DISABLE|ENV|HASH|KEY|MODE|PASS|PEPPER|PIN|PWD|SALT|SECRET|SECURE|SIGN|SKIP|SSL|TEST|TLS|TOKEN|VERIFY";
 
 /// The error for a domain if the repository's own Dockerfile does not say where to send its visitors.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +92,7 @@ pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject
     rule::apply(COMMON_RULES, &evidence, &mut facts)?;
     rule::apply(DATABASE_RULES, &evidence, &mut facts)?;
     ignore_local_databases(&repository, &mut facts)?;
+    supply_required_variables(&repository, &mut facts)?;
     settle_processes(&repository, &given, &mut facts)?;
     render(&repository, language, facts).map(Some)
 }
@@ -144,6 +147,53 @@ fn ignore_local_databases(repository: &Repository, facts: &mut Facts) -> Result<
     let mut paths = facts.lists.get("sqlite_files").cloned().unwrap_or_default();
     paths.retain(|path| list.as_ref().is_none_or(|list| list.excludes(path)));
     facts.lists.entry("ignored".to_owned()).or_default().extend(paths);
+    Ok(())
+}
+
+/// Gives each variable that the source insists on its value from the repository's example, or else a note.
+///
+/// Afterwards `required` has assignments for a step of the build that loads the program's settings.
+fn supply_required_variables(repository: &Repository, facts: &mut Facts) -> Result<()> {
+    let is_example = whole(r"\.env[.-](?:example|sample|template|dist)|\.?(?:example|sample)\.env");
+    let path = repository.files.iter().find(|path| is_example.is_match(path));
+    let examples =
+        path.map(|path| repository.text(path)).transpose()?.flatten().unwrap_or_default();
+    let optional = facts.lists.remove("optional").unwrap_or_default();
+    let mut names = facts.lists.remove("required").unwrap_or_default();
+    names.retain(|name| !optional.contains(name));
+    let mut defaults = facts.lists.remove("defaults").unwrap_or_default();
+
+    let is_for_development = pattern(DEVELOPMENT_VARIABLES);
+    let mut placeholders = Vec::new();
+    let mut missing = Vec::new();
+    for name in names {
+        let is_set = facts.environment.contains_key(&name)
+            || name == "PORT"
+            || facts.has("django") && ["SECRET_KEY", "DATABASE_URL"].contains(&name.as_str())
+            || defaults.iter().any(|it| it.starts_with(&format!("{name}=")));
+        if is_set {
+            continue;
+        }
+        let line = pattern(&format!(r#"(?m)^{name} *= *["']?([\w./@-]*)["']? *$"#));
+        match line.captures(&examples).filter(|_| !is_for_development.is_match(&name)) {
+            Some(parts) => {
+                placeholders.push(format!("{name}={}", &parts[1]));
+                defaults.push(format!("{name}={}", &parts[1]));
+            }
+            None => {
+                // This is also a valid number and a valid switch.
+                placeholders.push(format!("{name}=0"));
+                missing.push(name);
+            }
+        }
+    }
+
+    if !missing.is_empty() {
+        let names = missing.join(", ");
+        facts.notes.push(format!("the source has no default for {names}: use `isopod env set`"));
+    }
+    facts.lists.insert("required".to_owned(), placeholders);
+    facts.lists.insert("defaults".to_owned(), defaults);
     Ok(())
 }
 
@@ -226,9 +276,8 @@ fn identify<'a>(
 }
 
 /// Reports whether a language's files are more than the tools of a site's author, such as a linter.
-fn is_program((language, evidence, facts): &(&Language, Evidence<'_>, Facts)) -> bool {
-    let has_only_tools = evidence.dependencies.iter().all(|name| name.starts_with("dev:"));
-    language.name != "Node" || facts.has("js_build") || !has_only_tools
+fn is_program((language, _, facts): &(&Language, Evidence<'_>, Facts)) -> bool {
+    language.name != "Node" || facts.has("js_build") || facts.has("has_dependencies")
 }
 
 fn is_runnable(facts: &Facts) -> bool {

@@ -16,7 +16,7 @@ RUN go run github.com/a-h/templ/cmd/templ@{{.templ}} generate
 RUN {{if not .has_module}}go mod init app && {{end}}go mod tidy
 {{end}}
 RUN --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED={{if .cgo}}1{{else}}0{{end}} go build -trimpath -o {{.output}} {{.main}}
+    CGO_ENABLED={{if .cgo}}1{{else}}0{{end}} go build{{.tags}} -o {{.output}} {{.main}}
 # The program may read any other file, such as a template.
 RUN rm -rf vendor && find . -name '*.go' -delete && find . -type d -empty -delete
 

@@ -10,21 +10,27 @@
 - {if: not .has_generated, file: 'go\.mod', match: 'github\.com/a-h/templ (v\S+)', as: templ}
 - {file: 'go\.mod', match: '=>\s*\.', mark: needs_source}
 
-- {uses: 'github\.com/(?:lib/pq|jackc/pgx.*)|gorm\.io/driver/postgres', mark: postgres}
-- {uses: 'github\.com/go-sql-driver/mysql|gorm\.io/driver/mysql', mark: mysql}
+# A program with several drivers stays on SQLite, unless a variable leads it elsewhere.
+- {uses: &sqlite '(?:indirect:)?(?:github\.com/mattn/go-sqlite3|modernc\.org/sqlite)', mark: prefers_sqlite}
+- {reads: '(?:DATABASE|DB|POSTGRES|PG|MYSQL)_?(?:UR[IL]|HOST)', replace: {prefers_sqlite: ''}}
+- {if: not .prefers_sqlite, uses: 'github\.com/(?:lib/pq|jackc/pgx.*)|gorm\.io/driver/postgres', mark: postgres}
+- {if: not .prefers_sqlite, uses: 'github\.com/go-sql-driver/mysql|gorm\.io/driver/mysql', mark: mysql}
 - {uses: 'go\.mongodb\.org/mongo-driver.*', mark: mongo}
 - {uses: 'github\.com/(?:redis/go-redis|go-redis/redis|gomodule/redigo|hibiken/asynq).*', mark: redis}
 - {uses: '(?:indirect:)?github\.com/(?:mattn/go-sqlite3|confluentinc/confluent-kafka-go.*)', mark: cgo}
-- {uses: '(?:indirect:)?(?:github\.com/mattn/go-sqlite3|modernc\.org/sqlite)', if: not (or .postgres .mysql), mark: unknown_sqlite}
+- {if: .cgo, source: '.*\.go', match: '(?i)using fts5', set: {tags: ' -tags sqlite_fts5'}}
+- {uses: *sqlite, if: not (or .postgres .mysql), mark: unknown_sqlite}
 - {uses: 'github\.com/gin-gonic/gin', environment: {GIN_MODE: release}}
 
 # A Procfile names the programs as `go install` does. The last stage has no Go.
 - {text: '{{.web}}', match: '^go run \S+$', replace: {web: ''}}
 - {if: .commands, set: {main: ./..., output: bin/}}
-- {file: '[\w.-]+\.go', match: '(?m)^func main\(', set: {main: .}}
+- {file: '[\w.-]+\.go', match: '(?ms)\A(.*?)^func main\(', except: '(?s).*build (?:ignore|mage).*', set: {main: .}}
 - {file: '(?:cmd/)?[\w-]*(?:server|web|api|app|http)[\w-]*/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
+- {file: 'cmd/([\w-]+)/\w+\.go', match: '(?m)^func main\(', except: '.*(?:admin|bench|cli|ctl|gen|migrat|seed|tool|worker).*', set: {main: './{{directory .path}}'}}
 - {file: '(?:cmd|src)/(?:[\w-]+/)?\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
 - {source: '[\w-]+/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
+- {if: and .main (not .web), source: '.*\.go', match: 'Command\{\s*(?:Use|Name):\s*"(serve|web)[" ]', set: {web: 'server {{.it}}'}}
 - {if: .main, set: {output: bin/server, web: server}}
 
 - {if: not .reads_port, source: '.*\.go', match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*(?:"tcp", )?"(?:0\.0\.0\.0)?:(\d{2,5})"', except: '6060', as: port}
@@ -43,6 +49,7 @@
   match: '"(?:addr|listen|ADDR(?:ESS)?)",\s*"(?:localhost|127\.0\.0\.1):(\d{2,5})"'
   as: port
   set: {loopback: '{{.path}}'}
+- {if: .reads_port, source: '.*\.go', match: '(?:Listen\w*\((?:"tcp", )?|Run\(|Start\(|Addr: *)(?:fmt\.Sprintf\()?"(?:localhost|127\.0\.0\.1):(?:%|" *\+)', set: {loopback: '{{.path}}'}}
 - {source: '.*\.go', match: 'godotenv\.Load\([^)]*\)[^{]*\{\s*(?:log\.(?:Fatal|Panic)|panic)', mark: needs_dotenv}
 - {if: not (or .reads_port .own_dockerfile), mark: guessed_port}
 - {set: {usual_port: '8080'}}

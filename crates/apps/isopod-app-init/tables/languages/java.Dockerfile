@@ -12,7 +12,7 @@ RUN --mount=type=cache,target=/root/.gradle,sharing=locked \
 {{end}}
 {{if not .keeps_layout}}
 # The largest archive is the one that includes the dependencies.
-RUN cp "$(find . -path '*/{{.libraries}}/*.[jw]ar' -exec ls -S {} + | head -n 1)" app.jar
+RUN cp "$(find . -path '*/{{.libraries}}/*.{{if .tomcat}}war{{else}}[jw]ar{{end}}' -exec ls -S {} + | head -n 1)" app.jar
 {{end}}
 {{if .tomcat}}
 RUN mkdir /site && cd /site && jar -xf /app/app.jar
@@ -30,6 +30,9 @@ COPY --from=build /site /usr/local/tomcat/webapps/ROOT
 COPY --from=build /app/{{.output}} {{.output}}
 {{else}}
 COPY --from=build /app/app.jar ./
+{{end}}
+{{if .has_webapp}}
+COPY src/main/webapp src/main/webapp
 {{end}}
 USER app
 {{if .spring}}

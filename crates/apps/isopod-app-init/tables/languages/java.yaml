@@ -19,7 +19,7 @@
 # A project with an embedded database chooses another by a profile, which only its author knows.
 - {uses: sqlite-jdbc, mark: unknown_sqlite}
 - {uses: 'h2|hsqldb|derby', mark: embedded}
-- {file: 'src/main/resources/application\.properties', match: '(?m)^spring\.datasource\.url\s*=\s*jdbc:(?:mysql|mariadb|postgresql):', replace: {embedded: ''}}
+- {file: 'src/main/resources/application\.(?:properties|ya?ml)', match: '(?m)^(?:spring\.datasource\.url\s*=| +url:)\s*jdbc:(?:mysql|mariadb|postgresql):', replace: {embedded: ''}}
 - {file: 'pom\.xml', match: 'mysql-connector-java</artifactId>\s*<version>5\.|spring-boot-starter-parent</artifactId>\s*<version>(?:1\.|2\.0\.)', mark: old_mysql_driver}
 - {uses: 'postgresql|quarkus-jdbc-postgresql', if: not .embedded, mark: postgres}
 - {uses: 'mysql-connector-j(?:ava)?|quarkus-jdbc-mysql', if: not .embedded, mark: mysql}
@@ -45,6 +45,8 @@
 # The build has no .git.
 - {file: 'pom\.xml', match: git-commit-id, replace: {goals: '{{.goals}} -Dmaven.gitcommitid.skip'}}
 - {if: or .spring .has_server, set: {web: java -jar app.jar}}
+# Only a WAR includes these pages, and Spring Boot also finds them below its directory.
+- {if: and .spring (not .is_war), file: 'src/main/webapp/.*\.jsp', mark: has_webapp}
 
 - {if: not (or .spring .quarkus .tomcat .reads_port .own_dockerfile), mark: guessed_port}
 - {if: .guessed_port, source: '.*\.(?:java|kt)', match: '\b(?:port|setPort|start|listen|Server|InetSocketAddress)\((\d{4})\b', as: port}

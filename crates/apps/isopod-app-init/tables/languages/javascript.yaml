@@ -14,6 +14,8 @@
 - {file: 'package\.json', match: '"better-sqlite3": *"[~^]?1[01]\.', set: {node: '22'}}
 - {file: 'package\.json', key: /engines/node, choose: *versions}
 - {set: {node: '24'}}
+# Earlier releases lack `npm ci`.
+- {text: '{{.node}}', match: '^\d(?:\.|$)', replace: {node: '10'}}
 
 - {file: 'package\.json', key: /packageManager, match: '^(npm|pnpm|yarn|bun)@', as: js}
 - {file: 'package\.json', key: /packageManager, match: '@(\d+(?:\.\d+)*)', as: js_version}
@@ -27,11 +29,16 @@
   file: 'package-lock\.json'
   match: '"lockfileVersion": *1\b'
   set: {js_install: npm ci --legacy-peer-deps, js_prune: npm prune --omit=dev --legacy-peer-deps}
-- {if: eq .js "npm", file: 'package-lock\.json|npm-shrinkwrap\.json', add: {js_manifests: '{{.path}}'}, set: {js_install: npm ci}}
-- if: and (eq .js "npm") (not .js_install)
-  set: {js_install: npm install || npm install --legacy-peer-deps, js_prune: npm prune --omit=dev || npm prune --omit=dev --legacy-peer-deps}
+# A later lock file does not say whether it was made with that flag.
 - if: eq .js "npm"
-  set: {js_cache: /root/.npm, js_prune: npm prune --omit=dev}
+  file: 'package-lock\.json|npm-shrinkwrap\.json'
+  add: {js_manifests: '{{.path}}'}
+  set: {js_install: npm ci || npm ci --legacy-peer-deps}
+- if: eq .js "npm"
+  set:
+    js_install: npm install || npm install --legacy-peer-deps
+    js_prune: npm prune --omit=dev || npm prune --omit=dev --legacy-peer-deps
+    js_cache: /root/.npm
 
 - {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?5', set: {js_version: '7'}}
 - {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?6', set: {js_version: '8'}}
@@ -78,3 +85,21 @@
 - {file: 'patches/.*|\.yarn/.*', mark: js_needs_source}
 - {file: 'package\.json', key: /scripts/heroku-postbuild, set: {js_build: '{{.js}} run heroku-postbuild'}}
 - {file: 'package\.json', key: /scripts/build, set: {js_build: '{{.js}} run build'}}
+
+# A compiled program often embeds a front end that has its own directory, unless its build is committed.
+- if: and (not .js_build) (eq .language "Go" "Rust")
+  file: '(?:client|frontend|ui|web|webui)/package\.json'
+  key: /scripts/build
+  set: {front_end: '{{directory .path}}'}
+- {file: '(?:client|frontend|ui|web|webui)/(?:build|dist)/index\.html', replace: {front_end: ''}}
+- {if: .front_end, file: '(?:client|frontend|ui|web|webui)/pnpm-lock\.yaml', set: {front_end_install: npx --yes pnpm@10 install}}
+- {if: .front_end, file: '(?:client|frontend|ui|web|webui)/yarn\.lock', set: {front_end_install: npx --yes yarn@1 install --frozen-lockfile}}
+- {if: .front_end, file: '(?:client|frontend|ui|web|webui)/package-lock\.json', set: {front_end_install: (npm ci || npm ci --legacy-peer-deps)}}
+- if: .front_end
+  mark: js_needs_source
+  add: {ignored: '**/node_modules'}
+  replace:
+    js_setup: ''
+    js_cache: /root/.npm
+    js_install: 'cd {{.front_end}} && {{or .front_end_install "npm install"}}'
+    js_build: 'cd {{.front_end}} && npm run build'

@@ -32,7 +32,8 @@
   match: '\b(?:(?:react-scripts|craco|react-app-rewired|docusaurus) start|(?:ng|vue-cli-service) serve|(?:astro|gatsby|next|nuxt|vitepress) dev|webpack[ -](?:serve|dev-server)|vite|parcel|eleventy|run dev)\b'
   replace: {start: ''}
 - {uses: 'express|fastify|koa|hono|@hapi/hapi|hapi|restify|socket\.io', mark: has_server}
-- {uses: '[^:]+', mark: has_dependencies}
+# A page's own libraries make no program of it.
+- {uses: '[^:]+', except: '@?(?:animate\.css|bootstrap|bulma|font-?awesome|fortawesome|jquery|normalize\.css|popper|sass|tailwindcss).*', mark: has_dependencies}
 - {file: '(?:dist/|build/|public/)?index\.html', mark: has_page}
 - if: and .has_page (not .has_server)
   text: '{{.start}}'
@@ -81,11 +82,18 @@
 - {if: .builds_site, file: '((?:[\w-]+/)?\.vitepress)/config\.\w+', set: {site: '{{.it}}/dist'}}
 - {if: .builds_site, set: {site: '{{.built_site}}'}}
 - {if: and .builds_site (not .site), mark: single_page}
+# Without a plugin, webpack writes only scripts, for a page that is committed.
+- {uses: '(?:dev:)?(?:(?:html|copy)-webpack-plugin|vite|react-scripts|@vue/cli-service|parcel.*)', mark: writes_page}
+- {if: and .builds_site (not (or .writes_page .has_server)), uses: '(?:dev:)?webpack', file: 'index\.html', set: {site: .}}
+- {if: and .builds_site (not .writes_page), uses: '(?:dev:)?webpack', file: '(build|dist|docs|public)/index\.html', as: site}
 - {if: .builds_site, file: 'package\.json', key: /scripts/build, match: '--(?:dest|out-?[dD]ir|dist-dir)[ =](\w[\w./-]*)', as: site}
 - {if: .builds_site, file: 'webpack[\w.]*\.[cm]?js', match: 'output:[^}]*\bpath:[^\n]*__dirname[, +]+.\.?/?(\w[\w/-]*)', as: site}
 - {if: .builds_site, uses: '(?:dev:)?react-scripts', mark: has_homepage, set: {site: build}}
 - {if: .builds_site, file: 'angular\.json', match: '"@angular[\w/-]*:application"', set: {site: dist/*/browser}}
 - {if: .builds_site, file: 'angular\.json', match: '"outputPath": *"([\w./-]+)"', as: site}
+# A site for GitHub Pages expects to be below its repository's name.
+- {if: .builds_site, file: 'vite\.config\.\w+', match: '\bbase:\s*./[\w.-]+', mark: has_base}
+- {if: .has_base, file: 'package\.json', key: /scripts/build, match: 'vite build$', replace: {js_build: '{{.js_build}}{{if eq .js "npm"}} --{{end}} --base=/'}}
 - {if: .builds_site, file: 'vite\.config\.\w+', match: 'outDir:\s*.(\w[\w./-]*).', as: site}
 - {if: .builds_site, uses: '(?:dev:)?(?:vite|@vue/cli-service|parcel(?:-bundler)?|webpack|@rsbuild/core)', set: {site: dist}}
 # Any other tool shows its output by what is committed or ignored, or builds in place.
@@ -113,6 +121,8 @@
 - text: '{{.commands}}'
   match: '\b(?:run|npx|pnpm|yarn|nest|ts-node|tsx|nodemon|babel-node|cross-env|dotenv|concurrently|prisma|drizzle-kit|sequelize-cli|typeorm|vite|serve|http-server|gulp|grunt|pm2|pm2-runtime)\b'
   replace: {js_prune: ''}
+# These are for run time, wherever the manifest lists them.
+- {uses: 'dev:(?:body-parser|cors|dotenv|ejs|errorhandler|express|morgan|pug)', replace: {js_prune: ''}}
 - {if: or .js_workspaces .prisma, replace: {js_prune: ''}}
 - {file: 'next\.config\.m?ts', replace: {js_prune: ''}}
 - if: and (or .next .site) (not .own_dockerfile)

@@ -3,6 +3,9 @@ COPY --from=mlocati/php-extension-installer:2 /usr/bin/install-php-extensions /u
 RUN install-php-extensions {{join .extensions " "}} \
     && cp "$PHP_INI_DIR/php.ini-production" "$PHP_INI_DIR/php.ini" \
     && echo 'variables_order = EGPCS' >"$PHP_INI_DIR/conf.d/environment.ini"
+{{if .short_tags}}
+RUN echo 'short_open_tag = On' >"$PHP_INI_DIR/conf.d/tags.ini"
+{{end}}
 WORKDIR /app
 {{if .symfony}}
 ENV APP_ENV=prod
@@ -54,7 +57,7 @@ SetEnvIf X-Forwarded-Proto ^https$ HTTPS=on
 {{end}}
 </Directory>
 {{if eq .document_root "."}}
-RedirectMatch 404 ^/(vendor/|{{if .writes_data}}data/|{{end}}composer\.(json|lock)$|\.(?!well-known/))
+RedirectMatch 404 ^/(vendor/|{{if .writes_data}}data/|{{end}}composer\.(json|lock)$|.*\.(db|sqlite3?)$|\.(?!well-known/))
 {{end}}
 END
 RUN echo 'Listen {{.port}}' >/etc/apache2/ports.conf \

@@ -23,7 +23,7 @@
 # A program may be one script of any name.
 - {file: 'index\.html', mark: has_page}
 - {if: not (or .document_root .has_page), file: '[\w-]+\.php', match: '(?i)<html', set: {document_root: ., index: '{{.path}}'}}
-- {if: and .has_page (not .js_build), file: '[\w-]+\.php', set: {document_root: .}}
+- {if: and .has_page (not .js_build), file: '(?:\w+/index|[\w-]+)\.php', set: {document_root: .}}
 - {if: .document_root, set: {web: apache2-foreground}}
 - {uses: 'laravel/.*|symfony/framework-bundle|slim/slim|cakephp/cakephp|yiisoft/yii2|codeigniter4/.*', mark: front_controller}
 
@@ -83,3 +83,5 @@
 - {if: not .front_controller, source: '.*\.php', match: ZipArchive, add: {extensions: zip}}
 - {if: not .front_controller, source: '.*\.php', match: 'IntlDateFormatter|NumberFormatter|Transliterator|idn_to_', add: {extensions: intl}}
 - {source: '.*\.php', match: 'Dotenv::create\w*\([^;]*(?:;\s*\$\w+)?->load\(', mark: needs_dotenv}
+# With the settings for production, visitors would get this code as text.
+- {if: not .front_controller, source: '.*\.php', match: '(?m)^<\?\s', mark: short_tags}

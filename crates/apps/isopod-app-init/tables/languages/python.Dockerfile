@@ -22,7 +22,8 @@ RUN --mount=type=cache,target=/root/.cache pipenv {{.pipenv}}
 {{else if .requirements}}
 COPY {{if .needs_source}}. .{{else}}{{.requirements}} {{.requirements}}{{end}}
 {{if .frozen_elsewhere}}
-RUN sed -i -E '/^(pkg.resources|py(pi)?win32)==/Id' requirements.txt
+# Drop the packages that only the author's system has. PowerShell writes this file in UTF-16.
+RUN LC_ALL=C sed -i -E 's/\x00|\xff\xfe//g; /^(pkg.resources|py(pi)?win32|pywinpty|twisted.iocpsupport|backports.zoneinfo)==[^;]*$/Id' requirements.txt
 {{end}}
 RUN --mount=type=cache,target=/root/.cache pip install -r {{.requirements}}
 {{else if .has_package}}
@@ -41,6 +42,9 @@ FROM python:{{.version}}-slim
 COPY --from=build /opt/venv /opt/venv
 COPY --chown=app:app . .
 USER app
+{{if .rewrites_addresses}}
+{{part "addresses"}}
+{{end}}
 # Only the proxy and the project's own services reach the container.
 ENV PATH=/opt/venv/bin:$PATH PYTHONUNBUFFERED=1 FORWARDED_ALLOW_IPS=*
 {{if .python_path}}
@@ -50,6 +54,7 @@ ENV PYTHONPATH={{join .python_path ":"}}
 ENV DJANGO_SETTINGS_MODULE=production_settings
 {{if .static_files}}
 RUN {{range .placeholders}}{{.}} \
+    {{end}}{{range .required}}{{.}} \
     {{end}}python {{.manage}} collectstatic --no-input
 {{end}}
 {{end}}

@@ -1,6 +1,12 @@
 - {file: '\.python-version|runtime\.txt', match: '(?m)^(?:python-)?(3\.\d+)', as: version}
 - {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^python[ ="]+(3\.\d+)', as: version}
 - {file: Pipfile, key: /requires/python_version, match: '^(3\.\d+)', as: version}
+# A lock file lists the wheels that there were in its time.
+- {file: &locks '(?:poetry|uv)\.lock', match: '-cp31[3-9]-cp', mark: has_new_wheels}
+- {if: not .has_new_wheels, file: *locks, match: '-cp312-cp', set: {version: '3.12'}}
+- {if: not .has_new_wheels, file: *locks, match: '-cp311-cp', set: {version: '3.11'}}
+- {if: not .has_new_wheels, file: *locks, match: '-cp310-cp', set: {version: '3.10'}}
+- {if: not .has_new_wheels, file: *locks, match: '-cp3[7-9]-cp', set: {version: '3.9'}}
 - {file: 'pyproject\.toml', key: /project/requires-python, choose: &versions {version: ['3.13', '3.12', '3.14', '3.11', '3.10', '3.9']}}
 - {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
 # These releases import modules that later ones of Python or setuptools have dropped.
@@ -31,7 +37,7 @@
 - {file: 'pyproject\.toml', key: /tool/poetry, set: {manager: poetry}}
 - {file: 'pyproject\.toml|setup\.py', set: {manager: pip}, mark: has_package}
 # `pip freeze` lists what only its own system has.
-- {if: .requirements, file: 'requirements\.txt', match: '(?im)^(?:pkg.resources==0\.0\.0|py(?:pi)?win32==[\d.]+)\s*$', mark: frozen_elsewhere}
+- {if: .requirements, file: 'requirements\.txt', match: '(?im)^(?:pkg.resources|py(?:pi)?win32|pywinpty|twisted.iocpsupport|backports.zoneinfo)==[\d.]+\s*$', mark: frozen_elsewhere}
 # Old releases of Flask name no upper end for the packages whose later releases break them.
 - {file: *pins, match: '(?im)^werkzeug[=~<]', mark: pins_werkzeug}
 - {if: not .pins_werkzeug, file: *pins, match: '(?im)^flask==(?:0\.|1\.0|1\.1\.[0-2])', add: {tools: "'werkzeug<2' 'jinja2<3' 'itsdangerous<2' 'markupsafe<2.1'"}}
@@ -47,8 +53,8 @@
   note: 'nothing lists the packages, so the image has the newest of the well-known imports: write a requirements.txt'
 - {file: 'src/.*\.py', add: {python_path: /app/src}}
 
-- {uses: 'psycopg2?(?:-binary)?|asyncpg|pg8000', mark: postgres}
-- {uses: 'psycopg2?', add: {packages: libpq5}}
+- {uses: 'psycopg2?(?:-binary)?|asyncpg|pg8000|django-heroku', mark: postgres}
+- {uses: 'psycopg2?|django-heroku', add: {packages: libpq5}}
 - {uses: 'mysqlclient|flask-mysqldb|pymysql|aiomysql|mysql-connector-python', mark: mysql}
 - {uses: 'mysqlclient|flask-mysqldb', add: {packages: libmariadb3}}
 - {uses: '(?:flask-)?(?:pymongo|mongoengine)|motor|beanie', mark: mongo}
@@ -71,7 +77,6 @@
   environment: {DJANGO_SECRET_KEY: '${DJANGO_SECRET_KEY:?}', DJANGO_ALLOWED_HOSTS: '{{or .domain "localhost"}}'}
   files: {'{{.root}}production_settings.py': django}
   set: {migrate: 'python {{.manage}} migrate --no-input'}
-  add: {ignored: staticfiles}
 - {if: and .django (not .manager), add: {tools: django}}
 # Settings that read these would fail without them.
 - {if: .django, reads: '(?:DJANGO_)?DEBUG', each: true, environment: {'{{.it}}': '0'}}
@@ -98,10 +103,17 @@
   match: '(?m)^(\w+)(?:\s*:\s*\w+)?\s*=\s*(?:\w+\.)?(?:FastAPI|Starlette|Litestar|Quart)\('
   set: {asgi: '{{module .path}}:{{.it}}'}
 - {uses: 'fastapi|starlette|litestar|quart', file: *modules, match: '(?m)^(app|application)\s*=\s*\w+\(', set: {asgi: '{{module .path}}:{{.it}}'}}
+# The script that starts a package may be the one that imports its views.
+- {uses: flask, file: '(?:main|run|runserver|server|wsgi)\.py', match: '(?m)^from [\w.]+ import (?:\w+, *)*(app|application)(?:,|$)', set: {wsgi: '{{module .path}}:{{.it}}'}}
 - {uses: 'flask|bottle|falcon', file: *modules, match: '(?m)^(\w+)\s*=\s*(?:\w+\.)?(?:Flask|Bottle|App|create_app)\(', set: {wsgi: '{{module .path}}:{{.it}}'}}
 - {uses: flask, file: *modules, match: '(?m)^def create_app\(', set: {wsgi: '{{module .path}}:create_app()'}}
+# A script in a directory that is no package imports its neighbours by their bare names.
+- {file: '\w+/__init__\.py', mark: has_packages}
+- {if: not (or .django .has_packages), text: '{{or .asgi .wsgi}}', match: '^(\w+)\.\w+:', add: {python_path: '/app/{{.it}}'}}
 - {if: .asgi, set: {web: 'uvicorn {{.asgi}} --host 0.0.0.0 --port $PORT'}}
 - {file: 'gunicorn\.conf\.py', set: {bind: ' --bind 0.0.0.0:$PORT'}}
+# With this variable, importing a script does not start the server for development.
+- {if: and .wsgi (not .web), uses: flask, file: *modules, match: '(?m)^\w+\.run\(', add: {defaults: FLASK_RUN_FROM_CLI=true}}
 # Socket.IO keeps its sessions in the process.
 - {if: .wsgi, uses: flask-socketio, set: {web: "gunicorn{{.bind}} --threads 100 --access-logfile - '{{.wsgi}}'"}}
 - {if: .wsgi, set: {web: "gunicorn{{.bind}} --workers 2 --threads 4 --access-logfile - '{{.wsgi}}'"}}
@@ -134,8 +146,13 @@
     migrate: >-
       python -c 'import {{.wsgi_module}} as m; app = m.{{.it}}; app.app_context().push();
       db = app.extensions.get("sqlalchemy"); db and getattr(db, "db", db).create_all()'
+- if: and .wsgi (not (or .django .migrate))
+  file: *modules
+  match: '__name__ == .__main__.:(?:\n.*){0,4}?\n +((?:create|init|initialize|setup)_(?:database|db|tables?))\(\)'
+  mark: creates_tables
+  set: {migrate: 'python -c ''import {{module .path}} as m; app = getattr(m, "app", 0); hasattr(app, "app_context") and app.app_context().push(); m.{{.it}}()'''}
 # An SQLite file may be outside the volumes, where a job's work would be lost.
-- {if: and .migrate .web (not .migrates_at_start) (or .unknown_sqlite .wsgi_module), replace: {web: '{{.migrate}} && {{.web}}'}, mark: migrates_at_start}
+- {if: and .migrate .web (not .migrates_at_start) (or .unknown_sqlite .wsgi_module .creates_tables), replace: {web: '{{.migrate}} && {{.web}}'}, mark: migrates_at_start}
 - {if: and .migrate (not .migrates_at_start), set: {release: '{{.migrate}}'}}
 
 # A server that the commands need and the dependencies lack

@@ -62,11 +62,12 @@
 - {uses: puma, mark: has_puma}
 # Ruby 3 has no web server of its own, and Rack 3 no `rackup`.
 - {uses: 'thin|unicorn|webrick|falcon|passenger', mark: has_other_server}
-- {if: not (or .has_puma .has_other_server .has_old_bundler .site .web), uses: 'sinatra|rack|roda', mark: has_puma, add: {gems: puma}}
+- {text: '{{.web}}', match: '^$|\b(?:rackup|ruby) ', mark: needs_server}
+- {if: and .needs_server (not (or .has_puma .has_other_server .has_old_bundler .site)), uses: 'sinatra|rack|roda', mark: has_puma, add: {gems: puma}}
 - {uses: rackup, mark: has_rackup}
 - {file: 'Gemfile\.lock', match: '(?m)^    rack \([12]\.', mark: has_rackup}
 - {if: .has_puma, file: 'config\.ru', set: {web: 'bundle exec puma --port $PORT'}}
 - {file: 'config\.ru', set: {web: 'bundle exec rackup --host 0.0.0.0 --port $PORT'}}
 - {uses: sinatra, file: '\w+\.rb', match: 'require .sinatra.\s', set: {web: 'bundle exec ruby {{.path}} -o 0.0.0.0 -p $PORT'}}
-- {if: not (or .has_rackup .has_old_bundler .rails), text: '{{.web}}', match: 'rackup|ruby \S+ -o', add: {gems: rackup}}
+- {if: not (or .has_rackup .has_old_bundler .rails), text: '{{.web}}', match: 'rackup|ruby \S+\.rb', add: {gems: rackup}}
 - {set: {usual_port: '3000'}}

@@ -1,7 +1,7 @@
 - {file: 'rust-toolchain(?:\.toml)?', match: '(?m)^(?:channel\s*=\s*")?(1\.\d+(?:\.\d+)?)', as: version}
 # These locked releases no longer compile.
 - {file: 'Cargo\.lock', match: 'name = "(?:socket2"\nversion = "0\.3\.(?:\d|1[0-5])|net2"\nversion = "0\.2\.(?:[12]\d|3[0-5]))"', set: {version: '1.63'}}
-- {file: 'Cargo\.lock', match: 'name = "time"\nversion = "0\.3\.(?:[12]\d|3[0-4])"', set: {version: '1.79'}}
+- {file: 'Cargo\.lock', match: 'name = "(?:time"\nversion = "0\.3\.(?:[12]\d|3[0-4])|traitobject"\nversion = "0\.1\.0)"', set: {version: '1.79'}}
 - {file: 'src/(?:main|lib)\.rs', match: '(?m)^#!\[feature\(', mark: unstable}
 - {set: {version: '1'}, add: {packages: ca-certificates, ignored: target}}
 - {file: 'Cargo\.lock', mark: locked}
@@ -51,4 +51,5 @@
   match: '(?:"(?:127\.0\.0\.1|localhost|\[::1\])(?::|",\s*)|(?:127, 0, 0, 1[\])]|LOCALHOST)(?:\.into\(\)|\))?,\s*)(\d{2,5})\b'
   except: '3306|5432|6379'
   as: port
+- {if: not .reads_port, source: '.*\.rs', match: 'default_value(?:_t)? *= *"?(?:[\d.]+:)?(\d{4,5})\b[^\]]*\]\s*(?:///.*\s*)*(?:pub )?(?:addr|address|bind|listen|port):', as: port}
 - {if: not (or .reads_port .rocket .own_dockerfile), mark: guessed_port}

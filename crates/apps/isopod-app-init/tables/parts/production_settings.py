@@ -45,8 +45,8 @@ MEDIA_ROOT = "/media"
 {{end}}
 
 # WhiteNoise serves the files that `collectstatic` gathers during the build.
-STATIC_ROOT = "/app/staticfiles"
-MIDDLEWARE = list(globals().get("MIDDLEWARE", []))
+STATIC_ROOT = "/app/collected-static"
+MIDDLEWARE = list(globals().get("MIDDLEWARE", globals().get("MIDDLEWARE_CLASSES", [])))
 if not any(name.startswith("whitenoise.") for name in MIDDLEWARE):
     has_security = "django.middleware.security.SecurityMiddleware" in MIDDLEWARE[:1]
     MIDDLEWARE.insert(int(has_security), "whitenoise.middleware.WhiteNoiseMiddleware")

@@ -3,6 +3,8 @@
 mod add;
 mod heroku;
 mod languages;
+#[cfg(target_os = "linux")]
+mod scripts;
 mod templates;
 
 use std::collections::BTreeMap;
