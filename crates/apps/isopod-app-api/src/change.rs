@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::Submission;
+use isopod_app::{Commit, Submission};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -106,8 +106,20 @@ pub enum Change {
     TakeCheckpoint(TakeCheckpoint),
     /// Deletes a checkpoint for good.
     EraseCheckpoint(CheckpointId),
+    /// Gives releases that have no commit theirs.
+    ImportCommits(Vec<ReleaseCommit>),
     /// Makes the release that is under way fail, which undoes it.
     Cancel,
+}
+
+/// The commit from which a release was made.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReleaseCommit {
+    /// The release's `request_id`. Its number may be given again after `down`.
+    pub request_id: String,
+    /// The commit.
+    pub commit: Commit,
 }
 
 /// The terms of `deploy`.
@@ -297,6 +309,7 @@ impl Change {
         "fork",
         "take_checkpoint",
         "erase_checkpoint",
+        "import_commits",
         "cancel",
     ];
 
@@ -321,6 +334,7 @@ impl Change {
             Self::Erase(_) => "trash erase",
             Self::Fork(_) => "fork",
             Self::TakeCheckpoint(_) | Self::EraseCheckpoint(_) => "checkpoints",
+            Self::ImportCommits(_) => "dashboard",
         }
     }
 
@@ -359,6 +373,7 @@ impl Change {
             | Self::Fork(_)
             | Self::TakeCheckpoint(_)
             | Self::EraseCheckpoint(_)
+            | Self::ImportCommits(_)
             | Self::Cancel => &[],
         }
     }

@@ -36,8 +36,8 @@ pub use audit::{AuditEntry, AuditLog, AuditQuery};
 pub use backup::{BackupSummary, Restore};
 pub use caller::{AppRole, CALLER_HEADER, Caller, KeyTerms, Role};
 pub use change::{
-    Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
-    SetVariables, Start, Stop, TrashId, is_variable_name,
+    Change, Checkout, Deploy, Down, Images, ReleaseCommit, Request, Restart, Rollback, RunJob,
+    Scale, Scope, SetVariables, Start, Stop, TrashId, is_variable_name,
 };
 pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};

@@ -35,6 +35,9 @@ pub struct Person {
 pub struct PersonRole {
     /// Their rights from now on.
     pub role: Role,
+    /// The role that this one replaces, which must still be theirs. Without it, the person must be new.
+    #[serde(default)]
+    pub base: Option<Role>,
 }
 
 /// The request for an invitation. It ends the person's earlier one.

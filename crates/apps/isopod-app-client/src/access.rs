@@ -7,7 +7,7 @@ use http::Method;
 use isopod_app_api::sign_in::{FinishSignIn, Provider, SignInMethods};
 use isopod_app_api::{
     AuditLog, AuditQuery, Exposure, GitLink, Invitation, Invite, Key, NewGitLink, NewToken, Person,
-    PersonRole, Removal, Role, SiteDomain, Token, TokenSecret, Webhook,
+    PersonRole, Removal, SiteDomain, Token, TokenSecret, Webhook,
 };
 use isopod_base::percent;
 use serde::Serialize;
@@ -56,8 +56,8 @@ impl Client<'_> {
     }
 
     /// Adds a person, or replaces their role.
-    pub async fn set_person(&self, name: &str, role: Role) -> Result<Person, Error> {
-        self.exchange(Method::PUT, &person_path(name), &PersonRole { role }).await
+    pub async fn set_person(&self, name: &str, terms: &PersonRole) -> Result<Person, Error> {
+        self.exchange(Method::PUT, &person_path(name), terms).await
     }
 
     /// Makes the link with which a person adds a way to sign in.

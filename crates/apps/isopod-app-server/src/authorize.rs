@@ -130,6 +130,8 @@ fn level_of_change(request: &Request) -> Level {
         // These copy or replace whatever the application has written to, also on the host. Only the return
         // to a checkpoint spares the data of others.
         Change::Restore(_) | Change::Fork(_) | Change::Undelete(_) => Level::Site,
+        // The review trusts a release's commit.
+        Change::ImportCommits(_) => Level::Site,
         Change::Rollback(terms) if terms.passwords => Level::Site,
         Change::Rollback(terms) if terms.data && terms.checkpoint.is_none() => Level::Site,
 

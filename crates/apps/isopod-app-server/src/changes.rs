@@ -56,6 +56,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         | Change::Fork(_)
         | Change::TakeCheckpoint(_)
         | Change::EraseCheckpoint(_)
+        | Change::ImportCommits(_)
         | Change::Cancel => (false, false),
     };
     if request.is_dry_run && !has_dry_run {
@@ -119,6 +120,9 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         {
             return invalid("name the backup by at least 8 digits of its ID".to_owned());
         }
+        Change::ImportCommits(all) if !all.iter().all(|it| is_commit_id(&it.commit.id)) => {
+            return invalid("a commit's ID has 40 or 64 hexadecimal digits".to_owned());
+        }
         Change::Scale(terms) if terms.replicas.is_empty() => {
             return invalid("name a service in replicas".to_owned());
         }
@@ -141,6 +145,10 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         _ => {}
     }
     Ok(())
+}
+
+fn is_commit_id(text: &str) -> bool {
+    matches!(text.len(), 40 | 64) && text.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 /// Fails unless a text can be an application's name.
@@ -174,6 +182,7 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
         | Change::RunJob(_)
         | Change::Fork(_)
         | Change::TakeCheckpoint(_)
+        | Change::ImportCommits(_)
         | Change::Cancel => Effect::None,
     };
     let defined = project_of(request)?.model.services;

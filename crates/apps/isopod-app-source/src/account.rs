@@ -61,7 +61,8 @@ impl Account {
         (account.home.is_absolute() && (has_shell || account.is_root())).then_some(account)
     }
 
-    pub(crate) fn is_root(&self) -> bool {
+    /// Reports whether it has the user ID 0.
+    pub fn is_root(&self) -> bool {
         self.uid == 0
     }
 

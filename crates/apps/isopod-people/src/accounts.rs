@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use isopod_app_api::sign_in::Provider;
-use isopod_app_api::{ACCOUNT_NAME_RULE, Code, Person, Problem, Role, is_account_name};
+use isopod_app_api::{ACCOUNT_NAME_RULE, Code, Person, PersonRole, Problem, Role, is_account_name};
 use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
 use webauthn_rs::prelude::{Passkey, Uuid};
@@ -88,7 +88,8 @@ impl People {
     }
 
     /// Adds a person, or replaces their role.
-    pub fn set(&self, name: &str, role: &Role, now: Timestamp) -> Result<Person> {
+    pub fn set(&self, name: &str, terms: &PersonRole, now: Timestamp) -> Result<Person> {
+        let PersonRole { role, base } = terms;
         ensure!(is_account_name(name), invalid(format!("a person's name {ACCOUNT_NAME_RULE}")));
 
         self.change(|accounts: &mut Accounts| {
@@ -99,7 +100,17 @@ impl People {
                 return Err(Problem::new(Code::Conflict, message).into());
             }
 
-            if accounts.named(name).is_err() {
+            // Otherwise one admin would give back a right that another has just taken.
+            let present = accounts.people.iter().find(|it| it.name == name).map(|it| &it.role);
+            if present != base.as_ref() {
+                let message = match base {
+                    None => format!("{name} exists already: use `site people set` or `invite`"),
+                    Some(_) => format!("somebody has just changed or removed {name}: try again"),
+                };
+                return Err(Problem::new(Code::Conflict, message).into());
+            }
+
+            if base.is_none() {
                 let message = format!("a site has at most {PEOPLE_MAX} people: remove some");
                 ensure!(accounts.people.len() < PEOPLE_MAX, Problem::new(Code::TooLarge, message));
                 accounts.people.push(Account::new(name, role.clone(), now));

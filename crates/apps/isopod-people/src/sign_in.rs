@@ -21,7 +21,7 @@ use crate::accounts::{Account, Accounts};
 use crate::passkeys::RelyingParty;
 use crate::provider::{Authorization, Subject};
 use crate::tokens::{DAY, Grant, Owner, unique_name};
-use crate::{People, after, invalid, unauthorized};
+use crate::{People, invalid, unauthorized};
 
 const CEREMONIES_MAX: usize = 4096;
 const CEREMONY_LIFETIME: Duration = Duration::from_secs(300);
@@ -29,6 +29,8 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// The age up to which a session approves a client.
 const RECENT: Duration = Duration::from_secs(15 * 60);
 const CLIENT_LIFETIME: Duration = DAY.saturating_mul(90);
+/// The provider does not report a disabled account, so only the next sign-in notices that.
+const PROVIDER_CLIENT_LIFETIME: Duration = DAY.saturating_mul(7);
 
 /// The result of a sign-in.
 pub struct SignedIn {
@@ -131,12 +133,10 @@ impl People {
         // A token that could make another would never expire.
         let session = caller.token.clone().unwrap_or_default();
         let refusal = Problem::new(Code::Forbidden, "only a person in a browser signs a client in");
-        ensure!(self.owner_of_session(&session, now)?.is_some(), refusal);
+        ensure!(self.owner_of_session(&session, SESSION_LIFETIME, now)?.is_some(), refusal);
 
         // The token outlasts the session, so a stolen session must not suffice.
-        let is_recent =
-            self.owner_of_session(&session, after(now, SESSION_LIFETIME - RECENT))?.is_some();
-        if !is_recent {
+        if self.owner_of_session(&session, RECENT, now)?.is_none() {
             self.remove_token(&session, None)?;
             bail!(unauthorized("sign in again to approve a client"));
         }
@@ -210,14 +210,15 @@ impl People {
     ) -> Result<SignedIn> {
         let is_proven = Digest::sha256(verifier.as_bytes()).hex() == approval.challenge;
         ensure!(is_proven, unauthorized("this approval is for another client"));
-        let account = self.owner_of_session(session, now)?;
+        let account = self.owner_of_session(session, SESSION_LIFETIME, now)?;
         let account = account.ok_or_else(|| unauthorized("the approving session has ended"))?;
 
+        let has_provider = account.subject.is_some();
         let grant = Grant {
             name: unique_name(&approval.name),
             kind: TokenKind::Token,
             owner: Owner::Person(account.id),
-            lifetime: CLIENT_LIFETIME,
+            lifetime: if has_provider { PROVIDER_CLIENT_LIFETIME } else { CLIENT_LIFETIME },
         };
         let secret = self.grant(grant, now)?;
         Ok(SignedIn { person: account.name, action: "sign a client in", secret })

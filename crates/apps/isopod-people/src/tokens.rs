@@ -25,6 +25,8 @@ const SESSIONS_MAX: usize = 10;
 const DAYS_MAX: u32 = 3660;
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 const INVITATION_LIFETIME: Duration = DAY.saturating_mul(3);
+/// A session that was not used for this long has ended. A page that is shown uses it all the time.
+const SESSION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
 /// A use is stored only this long after the last one that was.
 const USE_PRECISION: Duration = Duration::from_secs(60);
 
@@ -69,7 +71,10 @@ impl Content for Tokens {
 impl Entry {
     /// A time that cannot be read has passed.
     fn has_expired(&self, now: Timestamp) -> bool {
-        !Timestamp::parse(&self.expires).is_ok_and(|end| now < end)
+        let last_use = Timestamp::parse(self.last_used.as_ref().unwrap_or(&self.created));
+        let is_in_use = last_use.is_ok_and(|time| now < after(time, SESSION_IDLE_MAX));
+        let is_abandoned = self.kind == TokenKind::Session && !is_in_use;
+        is_abandoned || !Timestamp::parse(&self.expires).is_ok_and(|end| now < end)
     }
 
     /// CI's stays after its expiry, so that an admin sees why a pipeline fails.
@@ -206,9 +211,17 @@ impl People {
         Ok(Caller { role, name: Some(shown), person, token: Some(name), ..Caller::default() })
     }
 
-    /// Returns the owner of the session with this name.
-    pub(crate) fn owner_of_session(&self, name: &str, now: Timestamp) -> Result<Option<Account>> {
-        self.owner_of(now, |it| it.name == name && it.kind == TokenKind::Session)
+    /// Returns the owner of the session with this name, if that is younger than `age_max`.
+    pub(crate) fn owner_of_session(
+        &self,
+        name: &str,
+        age_max: Duration,
+        now: Timestamp,
+    ) -> Result<Option<Account>> {
+        let is_young = |it: &Entry| {
+            Timestamp::parse(&it.created).is_ok_and(|created| now < after(created, age_max))
+        };
+        self.owner_of(now, |it| it.name == name && it.kind == TokenKind::Session && is_young(it))
     }
 
     /// Returns the person whom an invitation is for.

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{CheckpointReason, DIRECTORY, Options, Source, Submission, VariableUpdate};
+use isopod_app::{
+    CheckpointReason, Commit, DIRECTORY, Options, Source, Submission, VariableUpdate,
+};
 use isopod_app_service::Requester;
 use isopod_base::files;
 use isopod_client::{Client, Endpoint};
@@ -46,6 +48,8 @@ pub enum Action {
     TakeCheckpoint(CheckpointReason),
     /// Deletes the checkpoint with this ID for good.
     EraseCheckpoint(String),
+    /// Gives releases that have no commit theirs, by the ID of their request.
+    ImportCommits(BTreeMap<String, Commit>),
     /// Starts a copy from a checkpoint.
     Fork(ForkRequest),
     /// Makes the release that is under way fail.

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::{
-    ACCOUNT_NAME_RULE, Exposure, NewToken, Removal, Role, Token, is_account_name,
+    ACCOUNT_NAME_RULE, Exposure, NewToken, PersonRole, Removal, Role, Token, is_account_name,
 };
 use isopod_app_client::{Client, Error, Stream};
 use isopod_base::times::Timestamp;
@@ -117,7 +117,8 @@ fn expose(site: &Site, flags: &Parsed) -> Result<()> {
         None => note("It has no certificate yet: `isopod proxy ls` shows the progress."),
     }
     if is_first {
-        call(site, async |api| api.set_person(admin, Role::Admin).await)?;
+        let terms = PersonRole { role: Role::Admin, base: None };
+        call(site, async |api| api.set_person(admin, &terms).await)?;
         let link = people::invitation(site, admin, false)?;
         note(link);
     }

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Read};
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_api::sign_in::Provider;
-use isopod_app_api::{Invite, Key, Person, Role};
+use isopod_app_api::{Invite, Key, Person, PersonRole, Role};
 use isopod_command::output::{align, print_json, sanitize, wants_json};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_site::note;
@@ -139,31 +139,25 @@ pub(crate) fn invitation(site: &Site, name: &str, reset: bool) -> Result<String>
 fn add(site: &Site, flags: &Parsed) -> Result<()> {
     let name = &flags.operands[0];
     let role = role_of(flags, &Role::Member(BTreeMap::new()))?;
-    ensure!(
-        find(site, name)?.is_none(),
-        "{name} exists already: use `site people set` or `invite`"
-    );
     let exposure = call(site, async |api| api.exposure().await)?;
     ensure!(
         exposure.url.is_some(),
         "the site has no domain: run `isopod site expose DOMAIN` first"
     );
 
-    call(site, async |api| api.set_person(name, role).await)?;
+    call(site, async |api| api.set_person(name, &PersonRole { role, base: None }).await)?;
     say(invitation(site, name, false)?)
 }
 
 fn set(site: &Site, flags: &Parsed) -> Result<()> {
     let name = &flags.operands[0];
-    let person = find(site, name)?.with_context(|| format!("there is no person {name:?}"))?;
-    let role = role_of(flags, &person.role)?;
+    let people = call(site, async |api| api.people().await)?;
+    let person = people.into_iter().find(|it| it.name == *name);
+    let person = person.with_context(|| format!("there is no person {name:?}"))?;
 
-    let person = call(site, async |api| api.set_person(name, role).await)?;
+    let terms = PersonRole { role: role_of(flags, &person.role)?, base: Some(person.role) };
+    let person = call(site, async |api| api.set_person(name, &terms).await)?;
     say(format!("{name}: {}", person.role))
-}
-
-fn find(site: &Site, name: &str) -> Result<Option<Person>> {
-    Ok(call(site, async |api| api.people().await)?.into_iter().find(|it| it.name == name))
 }
 
 /// Returns a role with the changes that the flags make.

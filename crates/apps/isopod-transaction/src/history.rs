@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::{Application, FirstRequest, Origin, Outcome, Release, ServiceKind};
+use isopod_app::{Application, Commit, FirstRequest, Origin, Outcome, Release, ServiceKind};
 
 use isopod_app::verdict::Health;
 
@@ -72,6 +72,20 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
     let number = application.releases.last().map_or(0, |last| last.number);
     application.current = Some(number);
     number
+}
+
+/// Gives the releases of these requests a commit, unless they have one. It fails for an unknown request.
+pub fn import_commits(
+    application: &mut Application,
+    commits: BTreeMap<String, Commit>,
+) -> Result<(), String> {
+    for (request_id, commit) in commits {
+        let mut releases = application.releases.iter_mut();
+        let release = releases.find(|release| release.request_id == request_id);
+        let release = release.ok_or_else(|| format!("no release has the request {request_id}"))?;
+        release.commit.get_or_insert(commit);
+    }
+    Ok(())
 }
 
 /// Returns what tells releases apart: the name, configuration hash and image IDs of each `named`

@@ -37,7 +37,7 @@ pub(crate) static LOGIN: Command = Command {
     names: &["site login"],
     usage: "URL",
     summary: "Sign in to a site through the browser",
-    details: "The token has your role, and is valid for 90 days. It is kept in .config/isopod/logins.json in your home directory.",
+    details: "The token has your role, and is valid for 90 days, or 7 with an account at the site's provider. It is kept in .config/isopod/logins.json in your home directory.",
     examples: &[("site login https://isopod.example.com", "Then add --host with that URL")],
     operands: Operands::Exactly(1),
     run: |_, flags| Box::pin(async move { login(&site_of(&flags.operands[0])?).await }),

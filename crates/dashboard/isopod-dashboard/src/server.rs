@@ -39,6 +39,7 @@ pub(crate) struct Dashboard {
     /// Held while an application is previewed or deployed.
     pub(crate) deployment: Mutex<()>,
     pub(crate) jobs: Jobs,
+    pub(crate) imports: deploy::import::Imports,
     access: Access,
     assets: Assets,
     address: SocketAddr,
@@ -58,6 +59,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         command_slots: Semaphore::new(MAX_COMMANDS),
         deployment: Mutex::default(),
         jobs: Jobs::default(),
+        imports: Default::default(),
         access: Access::new(),
         address: listener.local_addr()?,
         assets,
@@ -119,7 +121,7 @@ async fn route(dashboard: Arc<Dashboard>, request: Request) -> Result<Response, 
         "command" if method == Method::POST => {
             Ok(reply::opaque(commands::run(dashboard, read_json(request).await?).await?))
         }
-        "applications" => Ok(reply::json(&deploy::list(&dashboard.options)?)),
+        "applications" => Ok(reply::json(&deploy::list(&dashboard).await?)),
         "preview" if method == Method::POST => {
             Ok(reply::json(&deploy::preview(&dashboard, read_json(request).await?).await?))
         }

@@ -94,7 +94,7 @@ function pageAt(route: string[], navigation: Navigation): ComponentChildren {
       if (!second || !third) return <VolumesPage />;
       return <ClaimFilesPage namespace={second} name={third} path={route.slice(4)} />;
     case "deploy":
-      return first ? <RevisionsPage name={first} /> : <DeployPage />;
+      return first ? <RevisionsPage name={first} revision={second} /> : <DeployPage />;
     case "edit":
       if (!first || !third) return <WorkloadsPage />;
       return <EditPage reference={{ kind: first, namespace: second, name: third }} />;

@@ -207,6 +207,21 @@ export function applicationTests(): void {
   );
 
   if (!process.env.DASHBOARD_LONG) return;
+  scenario("an application in a slow crash loop is operated as a failing one", "", async () => {
+    const web = `{image: "shop/db:16", restart: always, command: "sh -c 'test -e /stay && exec sleep 50; test -e /2 && touch /stay; test -e /1 && touch /2; touch /1; sleep 12; exit 1'"}`;
+    await shell(`mkdir /run/loop; cd /run/loop; cat >compose.yaml <<'END'
+services: {web: ${web}}
+END
+isopod up --detach`);
+    await eventually(
+      () => isopod("inspect", "-f", "{{.RestartCount}} {{.State.Status}}", "loop-web-1"),
+      "3 running",
+    );
+    await visit(page, "applications/engine/loop");
+    await seeAfterRefresh("Failing", page.locator(".page-header"));
+    await isopod("down", "-p", "loop", "--timeout=0");
+  });
+
   const open = (place: Place) => visit(page, ROUTES[place]);
   scenario("an application on the engine is operated from its page", "", () =>
     exercise("engine", open, restore, jobs, releasedVariable),

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
-import { configureBackups, isopod, visit } from "./harness";
+import { configureBackups, isopod, shell, visit } from "./harness";
 import {
   card,
   confirm,
@@ -114,6 +114,35 @@ export function deployTests(): void {
     await press("Load the template");
     await see("watch exists already", page.getByRole("alert"));
     await isopod("down", "-p", "watch", "--accept=stop");
+  });
+
+  scenario("the revisions of isopod 0.3 join the history of releases", "deploy", async () => {
+    // That version checked a commit out into the application's folder, and ran `up` there.
+    const folder = "/var/lib/isopod/applications/old";
+    const revisions = [];
+    for (const number of [1, 2]) {
+      const text = `services: {web: {image: "shop/db:16", stop_signal: SIGKILL, labels: {n: "${number}"}}}\n`;
+      await mkdir(`${folder}/files`, { recursive: true });
+      await writeFile(`${folder}/files/compose.yaml`, text);
+      const commit = await shell(`export GIT_DIR=${folder}/repository.git; git init -q --bare
+        export GIT_WORK_TREE=${folder}/files; cd $GIT_WORK_TREE; git add .
+        git -c user.name=a -c user.email=a@b commit -qm 'Step ${number}'; git rev-parse HEAD`);
+      const git = { url: "/run/old", reference: "", path: "", commit };
+      const draft = { name: "old", format: "compose", text, git };
+      revisions.push({ number, time: new Date().toISOString(), hasSucceeded: true, draft });
+      await isopod("up", "--detach", "-p", "old", "-f", `${folder}/files/compose.yaml`);
+    }
+    await writeFile(`${folder}/application.json`, JSON.stringify({ version: 1, revisions }));
+
+    await visit(page, "applications/engine/old/releases");
+    await see("Step 2", page.getByRole("listitem", { name: "Release 2" }));
+    assert.match(await isopod("releases", "-p", "old"), /Step 1/);
+
+    await page.getByRole("listitem", { name: "Release 1" }).getByText("Revision 1").click();
+    await press("Check and preview");
+    await see('n: "1"', card("Review").locator("ins"));
+    assert.equal(await page.getByText(/revisions/i).count(), 0);
+    await isopod("down", "-p", "old", "--accept=stop");
   });
 
   if (!process.env.DASHBOARD_LONG) return;

@@ -297,6 +297,10 @@ async function requestFromSibling(): Promise<void> {
 async function useKey(): Promise<void> {
   const asRoot = (command: string) => on("a", `ssh ${SERVER} isopod ${command}`);
   await asRoot("deploy init shop");
+  await assert.rejects(
+    asRoot(`deploy allow --person dna shop <${DIRECTORY}/laptop/key.pub`),
+    /no person "dna"/,
+  );
   await asRoot(`deploy allow --person dana --days 7 shop <${DIRECTORY}/laptop/key.pub`);
 
   await writeProject("shop", "three");
@@ -326,7 +330,7 @@ async function removeDana(): Promise<void> {
   await dana.see("#", ".xterm-rows");
   await dana.page.keyboard.type("echo $((6 * 7))\n");
   await dana.see("42", ".xterm-rows");
-  await assertAudited("dana", (it) => /terminal/.test(it.action));
+  await assertAudited("dana", (it) => /^open a terminal in .*web/.test(it.action));
   const session = await dana.session();
   // The server must end the terminal. A page that learns of the removal would close it by itself.
   await dana.page.route(/\/v1\b/, (route) => route.abort());

@@ -104,7 +104,7 @@ pub(crate) static ALLOW: Command = Command {
     ],
     flags: &[ALLOW_FLAGS],
     operands: Operands::AtLeast(1),
-    run: |_, flags| Box::pin(async move { allow(&flags) }),
+    run: |_, flags| Box::pin(async move { allow(&flags).await }),
     ..Command::DEFAULT
 };
 
@@ -264,10 +264,27 @@ fn terms_of(flags: &Parsed) -> Result<KeyTerms> {
     Ok(KeyTerms { person, issued_s, expires_s, fingerprint: String::new() })
 }
 
-fn allow(flags: &Parsed) -> Result<i32> {
+/// Fails if the site has no such person. An account that needs `sudo` for the engine cannot ask, and
+/// the site then refuses the key at its first use.
+async fn check_person(name: &str) -> Result<()> {
+    let engine = isopod_client::Client::new(isopod_client::Endpoint::default_socket(), false, None);
+    let site = Client::new(async || Ok(Box::new(engine.dial().await?) as Box<dyn Stream>));
+    let is_known = match site.people().await {
+        Err(Error::Connection(_)) if !Account::own()?.is_root() => return Ok(()),
+        people => people.context("list the site's people")?.iter().any(|it| it.name == name),
+    };
+    ensure!(is_known, "there is no person {name:?}: see `isopod site people ls`");
+    Ok(())
+}
+
+async fn allow(flags: &Parsed) -> Result<i32> {
     let names = &flags.operands;
     let terms = terms_of(flags)?;
     names.iter().try_for_each(|name| check_name(name))?;
+    if let Some(person) = &terms.person {
+        check_person(person).await?;
+    }
+
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("read standard input")?;
     let input = isopod_base::text::decode(&bytes).context("standard input")?.into_owned();

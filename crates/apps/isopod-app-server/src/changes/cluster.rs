@@ -67,6 +67,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
         Change::Fork(_) => bail!(crate::forks::NONE_ON_CLUSTER),
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Backup | Change::Restore(_) => bail!(NO_BACKUPS),
+        Change::ImportCommits(_) => bail!("only an engine's releases take a commit afterwards"),
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)

@@ -53,6 +53,9 @@ pub(crate) async fn on_engine(
         }
         Change::TakeCheckpoint(_) => Action::TakeCheckpoint(CheckpointReason::Manual),
         Change::EraseCheckpoint(terms) => Action::EraseCheckpoint(terms.id.clone()),
+        Change::ImportCommits(all) => Action::ImportCommits(
+            all.iter().map(|it| (it.request_id.clone(), it.commit.clone())).collect(),
+        ),
         Change::Cancel => Action::Cancel,
     };
     Box::pin(isopod_release::perform(
@@ -131,6 +134,7 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         | Change::Deploy(_)
         | Change::Rollback(_)
         | Change::Scale(_)
+        | Change::ImportCommits(_)
         | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }

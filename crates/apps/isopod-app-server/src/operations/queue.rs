@@ -220,6 +220,7 @@ fn is_queued(request: &Request) -> bool {
         | Change::Undelete(_)
         | Change::Erase(_)
         | Change::EraseCheckpoint(_)
+        | Change::ImportCommits(_)
         | Change::Down(_) => !request.is_dry_run,
     }
 }

@@ -39,11 +39,11 @@ pub(super) async fn set_person(
     body: Body,
 ) -> Answer<(Extension<Note>, Json<Person>)> {
     authorize(&caller, Access::Settings)?;
-    let PersonRole { role } = read_json(body).await?;
-    check_role(&role)?;
+    let terms: PersonRole = read_json(body).await?;
+    check_role(&terms.role)?;
 
-    let note = Note::of(format!("site people set {name} {role}"));
-    let person = registry(&queue)?.call(move |people, now| people.set(&name, &role, now)).await?;
+    let note = Note::of(format!("site people set {name} {}", terms.role));
+    let person = registry(&queue)?.call(move |people, now| people.set(&name, &terms, now)).await?;
     Ok((note, Json(person)))
 }
 

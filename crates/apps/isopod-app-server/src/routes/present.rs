@@ -12,6 +12,7 @@ use isopod_http::websocket;
 
 use super::answer::{Answer, Revocation, Sender};
 use super::apps::{Selection, read};
+use super::audit::Note;
 use super::past::Scoped;
 use crate::authorize::{Access, authorize};
 use crate::changes::check_name;
@@ -140,6 +141,9 @@ pub(super) async fn terminal(
     check_name(&name)?;
     authorize(&caller, Access::Terminal(&name, &scope))?;
 
+    let target = query.instance.as_ref().or(query.service.as_ref());
+    let note = Note::of(format!("open a terminal in {}", target.map_or("", String::as_str)));
+
     let ticket = streams::admit(&name)?;
     let handshake = websocket::accept_key(request.headers());
     let accept = handshake.as_ref().cloned().unwrap_or_default();
@@ -167,7 +171,7 @@ pub(super) async fn terminal(
         (header::UPGRADE, "websocket"),
         (header::SEC_WEBSOCKET_ACCEPT, accept.as_str()),
     ];
-    Ok((StatusCode::SWITCHING_PROTOCOLS, headers, protocol, ()).into_response())
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers, protocol, note, ()).into_response())
 }
 
 /// Leaves only the site's admin the cause of a failure. A [`Problem`] is written for any caller.

@@ -256,7 +256,7 @@ async fn the_audit_log_has_changes_downloads_and_refusals_with_their_senders() {
 #[tokio::test]
 async fn a_stream_breaks_off_once_its_caller_loses_a_right() {
     let key = json!({"role": {"deployer": ["shop"]}, "key": {"fingerprint": "F", "person": "anna", "issued_s": i64::MAX}});
-    let viewer = r#"{"role": {"viewer": ["shop"]}}"#;
+    let viewer = r#"{"role": {"viewer": ["shop"]}, "base": "admin"}"#;
     for (is_key, line, body, expected) in [
         (false, "DELETE /v1/tokens/own", "", "does not know this token"),
         (false, "DELETE /v1/people/anna", "", "does not know this token"),
@@ -378,6 +378,7 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"down": {}}, "application": "shop--fork--a"}), false, false),
         (json!({"change": {"down": {"images": "all"}}, "application": "shop--fix"}), false, false),
         (json!({"change": {"up": {}}, "application": "shop--fix"}), false, false),
+        (json!({"change": {"import_commits": []}}), false, false),
         (json!({"change": "cancel", "application": "shopping"}), false, false),
         (json!({"change": "cancel", "scope": {"namespace": "bank"}}), false, false),
         (json!({"change": "cancel", "scope": {"kubeconfig": "/tmp/a"}}), false, false),

@@ -49,8 +49,13 @@ impl Site {
     fn with_anna() -> Self {
         let memory = Memory::default();
         let site = Self { people: People::new(memory.clone()), memory, now: Timestamp::now() };
-        site.people.set("anna", &deployer(), site.now).unwrap();
+        site.set("anna", None, deployer()).unwrap();
         site
+    }
+
+    fn set(&self, name: &str, base: Option<Role>, role: Role) -> Result<Role> {
+        let terms = isopod_app_api::PersonRole { role, base };
+        Ok(self.people.set(name, &terms, self.now)?.role)
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -112,7 +117,10 @@ fn an_invitation_adds_one_passkey_which_then_signs_in() {
     assert_refused(site.finish(&late.ceremony, thief.create(&late)), "invitation was used");
     assert_refused(site.sign_in(&mut thief), "not accepted");
 
-    site.wait(11 * HOUR_S);
+    for _ in 0..11 {
+        site.wait(HOUR_S);
+        assert!(site.who(&first).is_some());
+    }
     let second = site.sign_in(&mut phone).unwrap();
     assert_eq!(site.people.identify(&first, site.now).unwrap().role, deployer());
     site.wait(HOUR_S);
@@ -120,6 +128,34 @@ fn an_invitation_adds_one_passkey_which_then_signs_in() {
 
     let stored = serde_json::to_string(&Vec::from_iter(lock(&site.memory.0).values())).unwrap();
     assert!(!stored.contains(second.trim_start_matches("isopod_")));
+}
+
+#[test]
+fn a_session_ends_after_two_hours_without_a_use() {
+    let mut site = Site::with_anna();
+    let mut phone = Authenticator::new(ORIGIN);
+    let used = site.register(&site.invite("anna"), &mut phone).unwrap();
+    let unused = site.sign_in(&mut phone).unwrap();
+
+    site.wait(2 * HOUR_S - 1);
+    assert!(site.who(&used).is_some());
+    site.wait(1);
+    assert_eq!((site.who(&used).is_some(), site.who(&unused)), (true, None));
+    site.wait(2 * HOUR_S);
+    assert_eq!(site.who(&used), None);
+}
+
+#[test]
+fn a_role_is_only_replaced_by_a_caller_who_has_seen_it() {
+    let site = Site::with_anna();
+    let nothing = || Role::Member(BTreeMap::new());
+    assert_refused(site.set("anna", None, Role::Admin), "exists already");
+    assert_eq!(site.set("anna", Some(deployer()), nothing()).unwrap(), nothing());
+    assert_refused(site.set("anna", Some(deployer()), Role::Admin), "just changed");
+
+    site.people.remove("anna").unwrap();
+    assert_refused(site.set("anna", Some(nothing()), Role::Admin), "just changed or removed");
+    assert_eq!(site.people.list().unwrap(), []);
 }
 
 #[test]
@@ -193,7 +229,7 @@ fn a_removal_or_a_reset_ends_every_credential_also_for_a_namesake() {
             site.people.reset("anna", site.now).unwrap();
         } else {
             assert_eq!(site.people.remove("anna").unwrap(), deployer());
-            site.people.set("anna", &Role::Admin, site.now).unwrap();
+            site.set("anna", None, Role::Admin).unwrap();
         }
         // As after a crash between the two writes.
         lock(&site.memory.0).insert(Document::Tokens, tokens);

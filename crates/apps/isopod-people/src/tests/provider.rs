@@ -91,7 +91,7 @@ fn only_an_invitation_links_an_account_and_only_to_one_person() {
     provider.sign_in(&site, Some(&site.invite("anna")), &annas).unwrap();
     assert_eq!(site.who(&provider.sign_in(&site, None, &annas).unwrap()).unwrap(), "anna");
 
-    site.people.set("bob", &Role::Admin, site.now).unwrap();
+    site.set("bob", None, Role::Admin).unwrap();
     let invitation = site.invite("bob");
     assert_refused(provider.sign_in(&site, Some(&invitation), &annas), "another person");
     let bobs = provider.sign_in(&site, Some(&invitation), &json!({"sub": "2"})).unwrap();
@@ -99,6 +99,24 @@ fn only_an_invitation_links_an_account_and_only_to_one_person() {
 
     // Another provider may give the same subject to anybody.
     assert_refused(StandIn::start(&site).sign_in(&site, None, &annas), "no person here");
+}
+
+#[test]
+fn a_client_must_ask_the_provider_again_after_a_week() {
+    let mut site = Site::with_anna();
+    let provider = StandIn::start(&site);
+    let session = provider.sign_in(&site, Some(&site.invite("anna")), &json!({})).unwrap();
+
+    let caller = site.people.identify(&session, site.now).unwrap();
+    let challenge = Digest::sha256(b"verifier").hex().to_owned();
+    let approval = ApproveClient { challenge, name: "laptop".into() };
+    let ceremony = site.people.approve(&caller, approval, site.now).unwrap();
+    let token = site.finish(&ceremony, Proof::Client { verifier: "verifier".into() }).unwrap();
+
+    site.wait(7 * 24 * HOUR_S - 1);
+    assert!(site.who(&token).is_some());
+    site.wait(1);
+    assert_eq!(site.who(&token), None);
 }
 
 #[test]

@@ -107,6 +107,11 @@ impl<'a> Worker<'a> {
             Action::ChangeVariables(update) => self.change_variables(requester, &update).await,
             Action::Scale(options) => self.scale(requester, options).await,
             Action::Undelete(id) => self.undelete(requester, &id, accepted).await,
+            Action::ImportCommits(commits) => {
+                let mut application = self.store.load()?;
+                history::import_commits(&mut application, commits).map_err(Error::Failed)?;
+                self.store.save(&application)
+            }
             Action::Check(_)
             | Action::Fork(_)
             | Action::Cancel

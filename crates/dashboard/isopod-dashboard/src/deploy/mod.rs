@@ -1,6 +1,7 @@
 //! The drafts of the page Deploy. A compose project is uploaded to the site, and the page submits its
 //! `up` there. Manifests have no such API, and go through `isopod kubectl`.
 
+pub(crate) mod import;
 mod namesakes;
 mod record;
 pub(crate) mod template;
@@ -17,7 +18,6 @@ use isopod_compose_executor::git::GitError;
 use serde::{Deserialize, Serialize};
 
 use crate::commands;
-use crate::options::Options;
 use crate::process::{self, RunMode};
 use crate::reply::Failure;
 use crate::server::Dashboard;
@@ -51,8 +51,17 @@ impl From<GitError> for Failure {
     }
 }
 
-pub(crate) fn list(options: &Options) -> Result<Vec<Application>, Failure> {
-    Application::all(&options.applications)
+/// Lists the page's applications. That also imports the revisions of compose projects.
+pub(crate) async fn list(dashboard: &Dashboard) -> Result<Vec<Application>, Failure> {
+    let mut all = Application::all(&dashboard.options.applications)?;
+    for application in &mut all {
+        if !application.revisions.iter().any(|it| it.draft.format == Format::Compose) {
+            continue;
+        }
+        // Manifests are deployed without an engine, so the list must not fail.
+        application.problem = import::run(dashboard, application).await.err().map(describe);
+    }
+    Ok(all)
 }
 
 /// Validates a draft, and changes nothing that is in use.

@@ -63,6 +63,9 @@ pub(crate) struct Revision {
     /// False if the command failed, or has not ended.
     pub(crate) has_succeeded: bool,
     pub(crate) draft: Draft,
+    /// For a compose project: the number of its release, which is found again for each list.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub(crate) release: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -76,13 +79,15 @@ struct LastDraft {
 }
 
 /// An application, which may not have been deployed yet.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(crate) struct Application {
     pub(crate) name: String,
     /// The oldest first. A compose project has them only from before isopod 0.4.
     pub(crate) revisions: Vec<Revision>,
     /// The compose project that was last previewed.
     draft: Option<Draft>,
+    /// The reason why the revisions of a compose project are not imported.
+    pub(crate) problem: Option<String>,
     #[serde(skip)]
     pub(crate) folder: PathBuf,
 }
@@ -121,7 +126,7 @@ impl Application {
         let folder = root.join(name);
         let revisions = read::<Record>(&folder.join(RECORD))?.map_or(Vec::new(), |it| it.revisions);
         let draft = read::<LastDraft>(&folder.join(DRAFT))?.map(|it| it.draft);
-        Ok(Self { name: name.to_owned(), revisions, draft, folder })
+        Ok(Self { name: name.to_owned(), revisions, draft, problem: None, folder })
     }
 
     /// Returns the applications that have a revision or a draft.
@@ -164,7 +169,7 @@ impl Application {
     pub(crate) fn begin(&mut self, draft: Draft) -> Result<(), FileError> {
         let number = self.revisions.last().map_or(1, |last| last.number + 1);
         let time = isopod_base::times::Timestamp::now().rfc3339();
-        self.revisions.push(Revision { number, time, has_succeeded: false, draft });
+        self.revisions.push(Revision { number, time, has_succeeded: false, draft, release: None });
 
         // However many attempts fail, the last good revision stays.
         if self.revisions.len() > REVISIONS_MAX {

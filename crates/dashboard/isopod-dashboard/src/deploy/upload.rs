@@ -23,17 +23,32 @@ pub(super) async fn send(
     application: &Application,
     file: PathBuf,
 ) -> Result<Up> {
-    let (socket, name) = (options.socket.clone(), application.name.clone());
+    let name = application.name.clone();
     let checkout = application.files().display().to_string();
 
-    // Reading the files blocks, and the client stays on one thread.
-    let upload = tokio::task::spawn_blocking(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(upload(&socket, &name, &file))
-    });
-    let Parcel { source, choice, mut origin, .. } = upload.await??;
+    let parcel = with_site(options, async move |site| upload(site, &name, &file).await);
+    let Parcel { source, choice, mut origin, .. } = parcel.await?;
     origin.checkout = checkout;
     Ok(Up { source, project: choice, origin, remove_orphans: Some(true), ..Up::default() })
+}
+
+/// Runs `work` with a client of the engine's server. It has a thread of its own, because reading files
+/// blocks, and the client stays on one thread.
+pub(super) fn with_site<T: Send + 'static, W>(
+    options: &Options,
+    work: W,
+) -> impl Future<Output = Result<T>> + use<T, W>
+where
+    W: AsyncFnOnce(&Client<'_>) -> Result<T> + Send + 'static,
+{
+    let socket = options.socket.clone();
+    let blocking = move || {
+        let connect = async || Ok(Box::new(UnixStream::connect(&socket).await?) as Box<dyn Stream>);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(work(&Client::new(connect)))
+    };
+    let task = tokio::task::spawn_blocking(blocking);
+    async { task.await? }
 }
 
 /// Makes an exported `tree` a linked work tree, as gitrepository-layout(5) describes one, so that the
@@ -103,7 +118,7 @@ pub(super) fn refuse_stale_mounts(
 }
 
 /// Runs Git in the application's folder. Returns its output, or `None` for the exit code 1, which means no.
-fn git(application: &Application, words: &[&str]) -> Result<Option<String>> {
+pub(super) fn git(application: &Application, words: &[&str]) -> Result<Option<String>> {
     let mut git = std::process::Command::new("git");
     git.args(words).current_dir(application.files()).env("GIT_WORK_TREE", application.files());
     let output =
@@ -115,9 +130,7 @@ fn git(application: &Application, words: &[&str]) -> Result<Option<String>> {
     }
 }
 
-async fn upload(socket: &Path, name: &str, file: &Path) -> Result<Parcel> {
-    let site =
-        Client::new(async || Ok(Box::new(UnixStream::connect(socket).await?) as Box<dyn Stream>));
+async fn upload(site: &Client<'_>, name: &str, file: &Path) -> Result<Parcel> {
     let scope = Scope { cluster: Some(false), ..Scope::default() };
     let stored = match site.variables(name, false, &scope).await {
         Err(Error::NoApi) => {

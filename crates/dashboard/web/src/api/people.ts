@@ -51,9 +51,9 @@ function personRoute(name: string): string {
   return `${SITE}/people/${encodeURIComponent(name)}`;
 }
 
-/** Creates a person, or replaces their role. */
-export function savePerson(name: string, role: Role): Promise<Person> {
-  return request(personRoute(name), { method: "PUT", body: { role } });
+/** Creates a person, or replaces the role `base`, which must still be theirs. */
+export function savePerson(name: string, role: Role, base?: Role): Promise<Person> {
+  return request(personRoute(name), { method: "PUT", body: { role, base } });
 }
 
 /** `reset` also drops the person's passkeys, link to the provider, sessions, tokens and keys. */

@@ -1,4 +1,5 @@
-// The drafts of the page Deploy. Only manifests have revisions: a compose project has releases.
+// The drafts of the page Deploy. Manifests have revisions. Those that isopod 0.3 has stored for a
+// compose project are part of its releases.
 
 import type { Up } from "../../generated/schema";
 import { type Plan, plan, submit, textOf } from "./changes";
@@ -25,6 +26,8 @@ export interface Revision {
   time: string;
   hasSucceeded: boolean;
   draft: Draft;
+  /** For a compose project: the number of its release, unless the history is younger. */
+  release?: number;
 }
 
 export interface Application {
@@ -33,6 +36,8 @@ export interface Application {
   revisions: Revision[];
   /** The compose project that was last previewed. */
   draft: Draft | null;
+  /** The reason why the revisions of a compose project are not imported. */
+  problem: string | null;
 }
 
 export interface Preview {
@@ -55,6 +60,11 @@ export interface Template {
 export const applications = poll("applications", 5000, (signal) =>
   request<Application[]>("applications", { signal }),
 );
+
+export function origin({ git }: Draft): string {
+  // A URL may hold a token.
+  return git ? `${git.url.replace(/\/\/[^/]*@/, "//")} at ${git.commit.slice(0, 8)}` : "the editor";
+}
 
 export async function loadTemplate(
   name: string,

@@ -9,6 +9,7 @@ import {
   type Draft,
   deploy,
   type GitSource,
+  origin,
   type Preview,
   preview,
   type Revision,
@@ -53,11 +54,6 @@ function outcome(revision: Revision | undefined): Health {
   return revision?.hasSucceeded
     ? { tone: "good", label: "Applied" }
     : { tone: "bad", label: "Not completed" };
-}
-
-function origin({ git }: Draft): string {
-  // A URL may hold a token.
-  return git ? `${git.url.replace(/\/\/[^/]*@/, "//")} at ${git.commit.slice(0, 8)}` : "the editor";
 }
 
 /** An application that the page has deployed. */
@@ -122,7 +118,8 @@ export function DeployPage() {
   );
 }
 
-export function RevisionsPage({ name }: { name: string }) {
+/** `revision` is the number of one with which the editor opens. */
+export function RevisionsPage({ name, revision }: { name: string; revision?: string }) {
   const live = useEntries();
   const own = live.data?.find((one) => one.name === name);
   const isCompose = own?.last.format === "compose";
@@ -131,7 +128,12 @@ export function RevisionsPage({ name }: { name: string }) {
 
   // The editor opens with what runs, which after a failure or a rollback is not the last draft.
   const workbench = (entry: Entry, text = entry.last.text) => (
-    <Workbench key={name} last={{ ...entry.last, text }} revisions={entry.revisions} />
+    <Workbench
+      key={`${name}/${revision}`}
+      last={{ ...entry.last, text }}
+      revisions={isCompose ? [] : entry.revisions}
+      chosen={entry.revisions.find(({ number }) => `${number}` === revision)?.draft}
+    />
   );
   return (
     <Page title={name} parent={["Deploy", "deploy"]} actions={isCompose && releases}>
@@ -146,12 +148,19 @@ export function RevisionsPage({ name }: { name: string }) {
   );
 }
 
+interface WorkbenchProps {
+  last: Draft;
+  /** Absent for a new application. */
+  revisions?: Revision[];
+  /** The draft in the form, if it is not the last one. */
+  chosen?: Draft;
+}
+
 /** The form and the review. Deploy sends exactly the draft that was reviewed. */
-function Workbench({ last, revisions }: { last: Draft; revisions?: Revision[] }) {
-  const [form, setForm] = useState<Form>({
-    ...last,
-    git: last.git && { ...last.git, commit: "" },
-  });
+function Workbench({ last, revisions, chosen }: WorkbenchProps) {
+  const [form, setForm] = useState<Form>(
+    chosen ?? { ...last, git: last.git && { ...last.git, commit: "" } },
+  );
   const { template, ...draft } = form;
   // The form of a new application stays after its first deployment, and then updates it.
   const [deployed, setDeployed] = useState<Draft>();
@@ -353,10 +362,8 @@ function IdentityFields({ draft, onChange }: Omit<FieldsProps, "isNew">) {
 }
 
 function Revisions({ all, onChoose }: { all: Revision[]; onChoose?(revision: Revision): void }) {
-  // A compose project has them only from an earlier isopod. Its releases say what has run since.
-  const isHistory = all[0]?.draft.format === "manifests";
   return (
-    <Card title={isHistory ? "Revisions" : "Earlier revisions"}>
+    <Card title="Revisions">
       <ul class="entries">
         {[...all].reverse().map((revision, age) => (
           <li key={revision.number} class="entry-header">
@@ -364,8 +371,8 @@ function Revisions({ all, onChoose }: { all: Revision[]; onChoose?(revision: Rev
             <span class="muted">
               from {origin(revision.draft)}, {formatAge(revision.time)}
             </span>
-            {isHistory && <Status health={outcome(revision)} />}
-            {(age > 0 || !isHistory) && onChoose && (
+            <Status health={outcome(revision)} />
+            {age > 0 && onChoose && (
               <span class="actions">
                 <button
                   type="button"

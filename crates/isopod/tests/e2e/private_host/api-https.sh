@@ -68,5 +68,10 @@ isopod status --check
 
 isopod site tokens rm ci
 fails 'does not know this token' client apps
+
+# Browsers would send their secrets to the domain's next owner.
+kinds() { isopod site tokens ls -o json | jq -c 'map(.kind) | sort'; }
+is '["invitation","token"]' kinds
 is 'The API has no domain' isopod site expose --off
+is '["token"]' kinds
 ISOPOD_TOKEN=$viewer fails 'cannot reach' client apps

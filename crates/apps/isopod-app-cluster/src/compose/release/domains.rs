@@ -37,8 +37,13 @@ pub(in crate::compose) async fn check(
     }
 
     // A node that does not serve the dashboard would give its visitors, and their sessions, to the service.
-    if let Some(host) = site_domains(client).await?.intersection(&hosts_of(&wanted)).next() {
-        bail!("the domain {host} is the site's own: choose another, or see `isopod site expose`");
+    let hosts = hosts_of(&wanted);
+    for own in site_domains(client).await? {
+        if let Some(host) =
+            hosts.iter().find(|host| !host.is_empty() && isopod_proxy::covers_host(host, &own))
+        {
+            bail!("{host} would take the site's own domain {own}: see `isopod site expose`");
+        }
     }
 
     let existing = list_all(client).await?;

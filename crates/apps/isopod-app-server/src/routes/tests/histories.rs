@@ -128,8 +128,9 @@ impl History {
 
         match self.draw(30) {
             0..4 => {
-                self.administer(&format!("PUT /v1/people/{name}"), json!({"role": role(ranks)}))
-                    .await;
+                let base = self.people.get(name).map(|(_, ranks)| role(*ranks));
+                let terms = json!({"role": role(ranks), "base": base});
+                self.administer(&format!("PUT /v1/people/{name}"), terms).await;
                 self.people.entry(name).or_insert((number, ranks)).1 = ranks;
             }
             4 if owner.is_some() => {

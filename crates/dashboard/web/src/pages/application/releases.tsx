@@ -5,7 +5,9 @@ import { type Application, may, requires, shortId } from "../../api/applications
 import { submit } from "../../api/changes";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
+import { applications, origin as originOf, type Revision } from "../../api/revisions";
 import { history, releaseOutput } from "../../api/site";
+import { isShared } from "../../api/transport";
 import { Changes, type FieldChange } from "../../components/changes";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
@@ -14,6 +16,7 @@ import { Status } from "../../components/status";
 import { useTask } from "../../components/task";
 import { count, formatAge } from "../../format";
 import type { Health } from "../../health";
+import { href } from "../../router";
 
 // The server sends these fields, which only an older record may lack.
 type ServiceSummary = Required<Schema.ServiceSummary>;
@@ -142,13 +145,26 @@ function Output({ application, number }: { application: Application; number: num
   );
 }
 
+/** A definition that the page Deploy has stored, and that can be deployed again from there. */
+function RevisionLine({ revision: { number, draft, time } }: { revision: Revision }) {
+  return (
+    <p class="commit">
+      <a href={href("deploy", draft.name, `${number}`)}>Revision {number}</a>
+      <span class="muted">
+        from {originOf(draft)}, {formatAge(time)}
+      </span>
+    </p>
+  );
+}
+
 interface ReleaseEntryProps {
   application: Application;
   record: Schema.App;
   release: Release;
+  revisions: Revision[];
 }
 
-function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
+function ReleaseEntry({ application, record, release, revisions }: ReleaseEntryProps) {
   const { number, origin, outcome, author, cause, commit, late_failure } = release;
   const releases = record.releases as Release[];
   const current = releases.find((it) => it.number === record.current);
@@ -175,6 +191,9 @@ function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
         {mayReturn && <ActionButtons actions={[rollbackAction(application, current, release)]} />}
       </div>
       {commit && <CommitLine commit={commit} />}
+      {revisions.map((revision) => (
+        <RevisionLine key={revision.number} revision={revision} />
+      ))}
       {cause && <pre class="value">{plainText(cause)}</pre>}
       {late_failure && <pre class="value">{plainText(late_failure)}</pre>}
       <Changes changes={changes} />
@@ -186,6 +205,13 @@ function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
 }
 
 export function ReleasesTab({ application }: { application: Application }) {
+  const drafts = useLive(isShared || application.namespace ? undefined : applications).data;
+  const stored = drafts?.find(({ name }) => name === application.name);
+  const revisionsOf = (number?: number) =>
+    (stored?.revisions ?? [])
+      .filter((it) => it.draft.format === "compose" && it.release === number)
+      .reverse();
+
   const list = (record: Schema.App | null) => {
     if (!record?.releases.length) {
       return <Empty title="No releases" text="The server has recorded none." />;
@@ -195,11 +221,22 @@ export function ReleasesTab({ application }: { application: Application }) {
       <ReleaseEntry
         key={`${release.number}/${release.author.time}`}
         {...{ application, record, release }}
+        revisions={revisionsOf(release.number)}
       />
     ));
     return (
       <Card title="Releases">
-        <ul class="entries">{entries.reverse()}</ul>
+        {stored?.problem && (
+          <Notice>The revisions of the page Deploy are not imported: {stored.problem}</Notice>
+        )}
+        <ul class="entries">
+          {entries.reverse()}
+          {revisionsOf(undefined).map((revision) => (
+            <li key={revision.number}>
+              <RevisionLine revision={revision} />
+            </li>
+          ))}
+        </ul>
       </Card>
     );
   };

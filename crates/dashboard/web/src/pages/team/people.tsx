@@ -109,7 +109,7 @@ export function PersonPage({ name }: { name: string }) {
           ? ADMIN_WARNING
           : `It becomes: ${describeRole(role)}. Their sessions, tokens and keys follow at once.`,
       done: `Changed the role of ${name}.`,
-      run: () => savePerson(name, role),
+      run: () => savePerson(name, role, person?.role),
     });
   return (
     <Page
