@@ -77,6 +77,9 @@ impl Service {
         };
         crate::pod_annotations::apply(&self.engine, &sandbox.config, &mut create, &mut member)
             .await?;
+        if sandbox.is_kept_from_metadata() {
+            create.host.withhold_packet_sockets();
+        }
         member.image_ref = image.repo_digests.into_iter().next().unwrap_or(image.id);
 
         tracing::debug!(sandbox = sandbox.id, image = member.image_ref, "creating a container");

@@ -8,6 +8,7 @@ use crate::container_store::Record;
 use isopod_app::{Application, DIRECTORY, Place, RECORD_FILE, ServiceKind};
 use isopod_network::METADATA_LABEL;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -20,8 +21,17 @@ const DEFINITION: &str = "io.isopod.compose.release";
 /// Reports whether a container is kept from the cloud's metadata service. So is one whose application's
 /// record cannot be read.
 pub(crate) fn is_kept_from_metadata(data_root: &Path, container: &Record) -> bool {
-    label(container, METADATA_LABEL) != "true"
-        && !matches!(server_application(data_root, container), Ok(None))
+    match label(container, METADATA_LABEL) {
+        "true" => false,
+        "false" => true,
+        _ => !matches!(server_application(data_root, container), Ok(None)),
+    }
+}
+
+/// Reports whether a build with these labels is kept from it. That holds for every compose project, since
+/// an application's first build comes before its record.
+pub(crate) fn keeps_build_from_metadata(labels: &BTreeMap<String, String>) -> bool {
+    labels.contains_key(PROJECT_LABEL) && labels.get(METADATA_LABEL).is_none_or(|it| it != "true")
 }
 
 /// Reports whether a container that ran until the host went down starts again, whatever its restart policy

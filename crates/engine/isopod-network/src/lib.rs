@@ -63,7 +63,7 @@ pub use host_network::{Attachment, Bridge, HostNetwork, MacvlanMode};
 pub use isopod_netfilter::{Subnet, SubnetError};
 pub use links::BRIDGE_GROUP;
 pub use mac::{Mac, MacError};
-pub use metadata::METADATA_LABEL;
+pub use metadata::{METADATA_ADDRESSES, METADATA_LABEL};
 pub use namespace::{Namespace, Pool};
 pub use options::{BridgeOptions, EGRESS_OPTION, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};

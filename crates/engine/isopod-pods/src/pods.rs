@@ -8,7 +8,7 @@ use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_engine::{Engine, Error, ErrorKind, IdMappings, Result};
 use isopod_journal::Batch;
-use isopod_network::{METADATA_LABEL, Namespace, Subnet};
+use isopod_network::{Namespace, Subnet};
 
 use crate::network::{Network, NetworkConfig};
 use crate::resolver::Resolvers;
@@ -17,8 +17,6 @@ use crate::{
     Sandbox, SandboxConfig, SwarmOptions, cni, failed, groups, namespaces, user_namespace,
 };
 
-/// The label of the pods of a compose project.
-const PROJECT_LABEL: &str = "isopod.io/project";
 const PREFIX: &str = "sandbox/";
 const NETWORK_KEY: &str = "pod-network";
 const FORMATS: &[(&str, u32)] = &[("sandbox", 1)];
@@ -251,10 +249,7 @@ impl Pods {
         let program = self.engine.sealed_program();
         let joined = member.map(|id| self.network_namespace(id)).transpose()?;
         let namespace = namespaces::create(&directory, sandbox, &program, joined.as_ref())?;
-        let SandboxConfig { labels, annotations, .. } = &sandbox.config;
-        let may_reach_metadata = !labels.contains_key(PROJECT_LABEL)
-            || annotations.get(METADATA_LABEL).is_some_and(|value| value == "true");
-        if let Some(namespace) = namespace.as_ref().filter(|_| !may_reach_metadata) {
+        if let Some(namespace) = namespace.as_ref().filter(|_| sandbox.is_kept_from_metadata()) {
             namespace.close_metadata()?;
         }
         if let Some(mut attachment) = sandbox.cni.clone().filter(|_| joined.is_none()) {

@@ -117,6 +117,14 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
+    /// Reports whether it is kept from the cloud's metadata service, as a compose project's pods are.
+    pub fn is_kept_from_metadata(&self) -> bool {
+        let SandboxConfig { labels, annotations, host_network, .. } = &self.config;
+        !host_network
+            && labels.contains_key("isopod.io/project")
+            && annotations.get(isopod_network::METADATA_LABEL).is_none_or(|value| value != "true")
+    }
+
     /// Returns the mappings of its user namespace, if it has one.
     pub fn id_mappings(&self) -> Option<&IdMappings> {
         self.id_mappings.as_ref()

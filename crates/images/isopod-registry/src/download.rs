@@ -1,5 +1,7 @@
 //! Files at any address, for builds: redirects are followed, and broken connections resumed.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use http::StatusCode;
 use isopod_http::{Downgrade, Request};
@@ -19,9 +21,10 @@ pub struct Download {
 }
 
 impl Client {
-    /// Begins to fetch a file.
-    pub async fn download(&self, url: &str) -> Result<Download, Error> {
+    /// Begins to fetch a file, from any address but the `closed` ones.
+    pub async fn download(&self, url: &str, closed: &'static [IpAddr]) -> Result<Download, Error> {
         let mut request = Request::get(url)?;
+        request.trust.closed_addresses = closed;
         request.trust.insecure = self.shared().config.is_insecure(&request.url.authority());
         let shared = self.shared();
         let transfer =

@@ -224,7 +224,8 @@ async fn discover(endpoint: &Endpoint, shared: &Shared) -> Result<Server, Error>
         Some(tls) => tls.skips_verification,
         None => shared.config.resolves_to_insecure(&endpoint.authority).await,
     };
-    let trust = Trust { insecure, on_behalf_of: Some(endpoint.authority.clone()) };
+    let on_behalf_of = Some(endpoint.authority.clone());
+    let trust = Trust { insecure, on_behalf_of, ..Trust::default() };
 
     // To skip the verification of a certificate does not mean to do without TLS.
     let allows_http = insecure && (tls.is_none() || is_loopback(&endpoint.authority));

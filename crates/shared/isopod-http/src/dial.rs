@@ -1,7 +1,7 @@
 //! Connections: names, addresses, proxies and TLS, up to a stream that HTTP can be spoken on.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +38,13 @@ pub(crate) async fn dial(
     trust: &Trust,
 ) -> Result<(Box<dyn Stream>, Meter), RequestError> {
     let peer = proxy.map_or(url, |proxy| &proxy.url);
-    let (stream, meter) = Metered::new(connect(peer.host(), peer.port()).await?);
+    if proxy.is_some() && !trust.closed_addresses.is_empty() {
+        // The proxy resolves the name again, and may know one that this machine does not.
+        let addresses = dns::lookup(url.host()).await.unwrap_or_default();
+        check_open(&addresses, url.port(), trust.closed_addresses)?;
+    }
+    let connected = connect_unless(peer.host(), peer.port(), trust.closed_addresses).await?;
+    let (stream, meter) = Metered::new(connected);
     let mut stream: Box<dyn Stream> = Box::new(stream);
 
     if let Some(proxy) = proxy {
@@ -75,7 +81,18 @@ async fn secure(
 /// Tries all addresses of a host, each a little after the one before, and takes the first that
 /// accepts. The error is the one of the first address. The caller limits the time.
 pub async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
-    let mut addresses = dns::lookup(host).await.map_err(RequestError::Lookup)?.into_iter();
+    connect_unless(host, port, &[]).await
+}
+
+async fn connect_unless(
+    host: &str,
+    port: u16,
+    closed: &[IpAddr],
+) -> Result<TcpStream, RequestError> {
+    let addresses = dns::lookup(host).await.map_err(RequestError::Lookup)?;
+    check_open(&addresses, port, closed)?;
+
+    let mut addresses = addresses.into_iter();
     let mut tries = JoinSet::new();
     let mut first_error = None;
     loop {
@@ -100,6 +117,17 @@ pub async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
         address: format!("{}:{port}", bracketed(host)),
         source: ConnectError(io::ErrorKind::AddrNotAvailable.into()),
     }))
+}
+
+/// Fails as a refused connection does, which nobody tries again, if one of the addresses is `closed`.
+fn check_open(addresses: &[IpAddr], port: u16, closed: &[IpAddr]) -> Result<(), RequestError> {
+    match addresses.iter().find(|address| closed.contains(&address.to_canonical())) {
+        Some(address) => Err(RequestError::Dial {
+            address: SocketAddr::new(*address, port).to_string(),
+            source: ConnectError(io::ErrorKind::ConnectionRefused.into()),
+        }),
+        None => Ok(()),
+    }
 }
 
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, RequestError> {

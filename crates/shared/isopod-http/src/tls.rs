@@ -29,6 +29,8 @@ pub struct Trust {
     /// Also use the certificate directory of this `host[:port]`: a registry's settings apply to
     /// its token server and its blob storage.
     pub on_behalf_of: Option<String>,
+    /// Addresses to which no connection is made, whichever name or redirect leads there.
+    pub closed_addresses: &'static [std::net::IpAddr],
 }
 
 /// Rules for verifying every server of a client, as `RootCAs` and `ServerName` in Go's
@@ -320,7 +322,8 @@ mod tests {
     }
 
     async fn greet(url: &Url, tls: &TlsSettings, insecure: bool) -> Result<String, String> {
-        let trust = Trust { insecure, on_behalf_of: Some("registry.test".to_owned()) };
+        let on_behalf_of = Some("registry.test".to_owned());
+        let trust = Trust { insecure, on_behalf_of, ..Trust::default() };
         let (mut stream, _) =
             dial(url, None, tls, &trust).await.map_err(|error| error.to_string())?;
         let mut text = String::new();

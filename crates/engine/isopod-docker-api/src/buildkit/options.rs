@@ -9,7 +9,7 @@ use crate::routes::build::special_arguments;
 use crate::version::ApiVersion;
 use isopod_build::{Provenance, Sbom, boolean_option};
 use isopod_docker_types as wire;
-use isopod_engine::{BuildImage, BuildOptions, ByteStream, NetworkMode};
+use isopod_engine::{BuildImage, BuildOptions, ByteStream, Entitlement, NetworkMode};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -71,7 +71,9 @@ impl Options {
                 recipe.frontend
             )));
         }
-        let mut options = Self::of(BuildImage::default());
+        // Only the engine's own socket serves this API.
+        let request = BuildImage { host_network: Entitlement::Granted, ..BuildImage::default() };
+        let mut options = Self::of(request);
         let mut limits = wire::Resources::default();
         for (key, value) in &recipe.attributes {
             match key.split_once(':') {

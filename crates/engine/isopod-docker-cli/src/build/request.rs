@@ -67,7 +67,7 @@ pub(super) fn path(
     for allowed in flags.list("allow") {
         match allowed.as_str() {
             "security.insecure" => pairs.push(("insecure", "1".to_owned())),
-            "network.host" => {}
+            "network.host" => pairs.push(("hostnetwork", "1".to_owned())),
             other => bail!("--allow {other}: expected security.insecure or network.host"),
         }
     }

@@ -277,6 +277,9 @@ impl Scope {
         if request.build.allow_insecure {
             self.require(Permission::ContainersPrivileged)?;
         }
+        if !self.permits(Permission::ContainersHostNamespaces) {
+            request.host_network = crate::Entitlement::Withheld;
+        }
         if !request.build.agents.is_empty() {
             self.require(Permission::ContainersBind)?;
         }

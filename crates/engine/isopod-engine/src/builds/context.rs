@@ -103,7 +103,7 @@ impl BuildService {
     /// Downloads a file as a stream. A URL without a scheme means `http`.
     pub async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
         let address = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-        let mut download = self.download(&address).await?;
+        let mut download = self.download(&address, &[]).await?;
         let (sender, stream) = tokio::sync::mpsc::channel(8);
         tokio::spawn(async move {
             loop {
@@ -123,8 +123,12 @@ impl BuildService {
         Ok(stream)
     }
 
-    pub(super) async fn download(&self, url: &str) -> Result<isopod_registry::Download> {
-        Ok(self.settings.transfer().client().download(url).await?)
+    pub(super) async fn download(
+        &self,
+        url: &str,
+        closed: &'static [std::net::IpAddr],
+    ) -> Result<isopod_registry::Download> {
+        Ok(self.settings.transfer().client().download(url, closed).await?)
     }
 }
 

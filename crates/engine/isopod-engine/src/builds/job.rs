@@ -233,7 +233,15 @@ impl Job {
                 .extend(dockerfile.into_iter().find(|name| !name.is_empty()).cloned());
             provenance.origin.context.clone_from(&self.request.remote);
         }
+        let closes_metadata =
+            crate::app_defaults::keeps_build_from_metadata(&self.request.build.labels);
         let runner = sandbox::StepRunner {
+            closes_metadata,
+            allows_host_network: match self.request.host_network {
+                super::Entitlement::Unstated => !closes_metadata,
+                super::Entitlement::Granted => true,
+                super::Entitlement::Withheld => false,
+            },
             service: Arc::clone(&self.service),
             host: self.request.host.clone(),
             // Fixed, as in BuildKit, so that programs that record it build reproducibly.

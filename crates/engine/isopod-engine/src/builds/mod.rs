@@ -67,10 +67,24 @@ pub struct BuildImage {
     pub keychain: Option<Keychain>,
     /// The host configuration for the containers of `RUN`: network, limits and hosts.
     pub host: HostConfig,
+    /// The entitlement `network.host`, for `RUN --network=host`.
+    pub host_network: Entitlement,
     /// Whether the body holds several trees: `context/`, `contexts/NAME/`, `secrets/ID`.
     pub bundle: bool,
     /// Whether what `.dockerignore` names was left out by who sends the context.
     pub filtered: bool,
+}
+
+/// A client's right to something that a Dockerfile may ask for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Entitlement {
+    /// The client has not mentioned it.
+    #[default]
+    Unstated,
+    /// The client has allowed it.
+    Granted,
+    /// The client lacks the permission.
+    Withheld,
 }
 
 /// Further options of a build.

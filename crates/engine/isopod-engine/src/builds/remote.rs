@@ -63,7 +63,7 @@ impl BuildService {
         make_directory(directory, 0o755)?;
         let failed = || Error::io("save the download");
         let mut file = tokio::fs::File::create(directory.join("context")).await.map_err(failed())?;
-        let mut download = self.download(url).await?;
+        let mut download = self.download(url, &[]).await?;
         while let Some(piece) = download.chunk().await? {
             file.write_all(&piece).await.map_err(failed())?;
         }

@@ -13,6 +13,7 @@ use isopod_build::{
     BorderError, Cancel, Exit, Fetched, Launch, MountSource, Sandbox, Sandboxes, Stream, Unpack,
 };
 use isopod_dockerfile::{Network, Security};
+use isopod_network::{METADATA_ADDRESSES, METADATA_LABEL};
 use isopod_oci::runtime::Mount;
 use std::io::{Read, Write};
 use std::os::fd::BorrowedFd;
@@ -25,6 +26,10 @@ pub(super) struct StepRunner {
     /// The host configuration for every container of the build.
     pub(super) host: HostConfig,
     pub(super) hostname: String,
+    /// Whether `RUN` and `ADD` are kept from the cloud's metadata service.
+    pub(super) closes_metadata: bool,
+    /// Whether a step may ask for the host's network, if the build does not have that anyway.
+    pub(super) allows_host_network: bool,
     pub(super) runtime: tokio::runtime::Handle,
 }
 
@@ -83,7 +88,10 @@ impl Sandboxes for StepRunner {
         out: &mut dyn Write,
         cancel: &Cancel,
     ) -> Result<Fetched, BorderError> {
-        let mut download = self.runtime.block_on(self.service.download(url)).map_err(text)?;
+        let is_closed = self.closes_metadata && self.host.network_mode != NetworkMode::Host;
+        let closed: &[_] = if is_closed { &METADATA_ADDRESSES } else { &[] };
+        let mut download =
+            self.runtime.block_on(self.service.download(url, closed)).map_err(text)?;
         let fetched = Fetched {
             name: download.name.clone(),
             modified: download.modified.as_deref().and_then(crate::times::http_date),
@@ -113,7 +121,15 @@ impl StepRunner {
         match sandbox.network {
             Network::Default => {}
             Network::None => host.network_mode = NetworkMode::None,
-            Network::Host => host.network_mode = NetworkMode::Host,
+            Network::Host if self.allows_host_network || host.network_mode == NetworkMode::Host => {
+                host.network_mode = NetworkMode::Host;
+            }
+            Network::Host => {
+                return Err(Error::invalid(
+                    "network.host is not allowed: a compose file names it in build.entitlements, and \
+                     a limited socket needs containers:host-namespaces",
+                ));
+            }
         }
         host.network_mode = self.service.step_network(&host)?;
         host.privileged = sandbox.security == Security::Insecure;
@@ -123,6 +139,7 @@ impl StepRunner {
         if host.shm_size_bytes == 0 {
             host.shm_size_bytes = self.service.settings.shm_size_bytes();
         }
+        let closure = self.closes_metadata.then(|| (METADATA_LABEL.to_owned(), "false".to_owned()));
         Ok(Record {
             id: sandbox.id.to_owned(),
             name: String::new(),
@@ -138,6 +155,7 @@ impl StepRunner {
                 env: sandbox.env.clone(),
                 cmd: Some(sandbox.args.clone()),
                 working_dir: sandbox.cwd.clone(),
+                labels: closure.into_iter().collect(),
                 ..ContainerConfig::default()
             },
             host,

@@ -202,6 +202,17 @@ pub struct Ulimit {
     pub hard: i64,
 }
 
+impl HostConfig {
+    /// Drops `CAP_NET_RAW`, whose packet sockets pass the rules of the container's network namespace. It
+    /// stays for a container that asks for it, or that has the host's network.
+    pub fn withhold_packet_sockets(&mut self) {
+        let adds_all = self.cap_add.iter().any(|name| name.to_ascii_uppercase().ends_with("ALL"));
+        if !adds_all && self.network_mode != NetworkMode::Host {
+            self.cap_drop.push("NET_RAW".to_owned());
+        }
+    }
+}
+
 /// A request to change a container's limits, its restart policy or its published ports.
 #[derive(Clone, Debug, Default)]
 pub struct UpdateContainer {

@@ -87,6 +87,14 @@ impl SpecService {
         })
     }
 
+    /// Returns the capabilities of a container's process that has the settings `host`.
+    fn capabilities_of(&self, record: &Record, mut host: crate::HostConfig) -> Result<Vec<String>> {
+        if crate::app_defaults::is_kept_from_metadata(&self.config.data_root, record) {
+            host.withhold_packet_sockets();
+        }
+        capabilities::of(&host)
+    }
+
     /// Builds the configuration of a container that is about to start; `root` is its root file
     /// system, where its users are looked up.
     ///
@@ -97,7 +105,7 @@ impl SpecService {
         root: BorrowedFd<'_>,
     ) -> Result<(Spec, Vec<(String, OwnedFd)>)> {
         let security = Security::of(&self.config, &record.host)?;
-        let capabilities = capabilities::of(&record.host)?;
+        let capabilities = self.capabilities_of(record, record.host.clone())?;
         let namespaces = namespaces::of(self, record)?;
 
         let wants_init = record.host.init.unwrap_or(self.config.init)

@@ -97,7 +97,7 @@ impl SpecService {
         let security = Security::of(&self.config, &record.host)?;
         let mut host = record.host.clone();
         host.privileged |= request.privileged;
-        let capabilities = super::capabilities::of(&host)?;
+        let capabilities = self.capabilities_of(record, host)?;
 
         // Whether there is a terminal is the session's matter.
         let mut env = environment(self, record, request.tty);

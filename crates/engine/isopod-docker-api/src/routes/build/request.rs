@@ -32,6 +32,10 @@ pub(super) fn read(call: &Call) -> ApiResult<BuildImage> {
         cache_to: json(call, "cacheto")?,
         auths: auths(call)?,
         host: container(call)?,
+        host_network: match query.switch("hostnetwork") {
+            true => domain::Entitlement::Granted,
+            false => domain::Entitlement::Unstated,
+        },
         bundle: content_type.is_some_and(|kind| kind.as_bytes().starts_with(BUNDLE.as_bytes())),
         ..BuildImage::default()
     };
