@@ -160,7 +160,7 @@ pub(crate) fn isopod(dashboard: &Dashboard) -> Command {
     command.arg0("isopod");
     // With DOCKER_HOST set, the command uses the dashboard's engine and never starts another.
     command.env_remove("ISOPOD_HOST").env("DOCKER_HOST", dashboard.engine.0.endpoint.to_string());
-    command.envs(options.kubeconfig.iter().map(|path| ("KUBECONFIG", path)));
+    command.envs(options.kubeconfig_path().map(|path| ("KUBECONFIG", path)));
     command.envs(options.endpoints.iter().map(|list| ("ETCDCTL_ENDPOINTS", list)));
     command
 }

@@ -5,16 +5,13 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_command::{Flag, Parsed, text, typed};
+use isopod_kube_client::{default_data_directory, home_kubeconfig};
 
 pub(crate) const FLAGS: &[Flag] = &[
     typed("port", 'p', "uint16", "Port on 127.0.0.1 (default: a free one)"),
     text("host", 'H', "Engine socket (default: $ISOPOD_HOST, $DOCKER_HOST, or the local engine's)"),
-    text(
-        "kubeconfig",
-        ' ',
-        "Kubeconfig (default: $KUBECONFIG, ~/.kube/config, or the local server's)",
-    )
-    .named("FILE"),
+    text("kubeconfig", ' ', "Kubeconfig (default: $KUBECONFIG, or the local server's)")
+        .named("FILE"),
     text("context", ' ', "Context of the kubeconfig to use"),
     text("endpoints", ' ', "Store endpoints (default: $ETCDCTL_ENDPOINTS, or 127.0.0.1:2379)"),
     text("plan", ' ', "Saved infra plan to draw, in its configuration's directory").named("FILE"),
@@ -64,14 +61,13 @@ impl Options {
         })
     }
 
-    /// Returns `~/.kube/config` if the page shows its cluster. The site's server never reads that file by
-    /// itself, and would change this machine's cluster in its place.
-    pub(crate) fn implicit_kubeconfig(&self) -> Option<PathBuf> {
-        let is_named = self.kubeconfig.is_some()
-            || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-        let path = std::env::home_dir()?.join(".kube/config");
-        // `Config::load` applies the same test, so the page and the server choose the same cluster.
-        (!is_named && path.exists()).then_some(path)
+    /// Returns the kubeconfig that the page and its commands must be given. The local server's takes the
+    /// place of `~/.kube/config`, whose current context may be a production cluster.
+    pub(crate) fn kubeconfig_path(&self) -> Option<PathBuf> {
+        let would_read_home = std::env::var_os("KUBECONFIG").is_none_or(|list| list.is_empty())
+            && home_kubeconfig().is_some_and(|path| path.exists());
+        let local = || would_read_home.then(|| default_data_directory().join("kubeconfig"));
+        self.kubeconfig.clone().or_else(local)
     }
 }
 

@@ -60,7 +60,7 @@ impl Attempt {
 impl Cluster {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
-            kubeconfig: options.kubeconfig.clone(),
+            kubeconfig: options.kubeconfig_path(),
             context: options.context.clone(),
             latest: Mutex::default(),
         }

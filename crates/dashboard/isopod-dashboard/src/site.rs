@@ -110,7 +110,6 @@ impl Running {
 
         let mut command = commands::isopod(dashboard);
         command.args(["site-server", "--private"]).current_dir(&directory).process_group(0);
-        command.envs(dashboard.options.implicit_kubeconfig().map(|path| ("KUBECONFIG", path)));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
 
         // It writes a line once it listens.
