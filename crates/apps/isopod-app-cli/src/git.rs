@@ -11,16 +11,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_checkout::Unfetched;
+use isopod_app_commands::flags::lookup;
 use isopod_base::{Digest, user_places};
+use isopod_client::api::apps::{Outcome, Release};
 use isopod_compose::{FILE_NAMES, Project};
 use isopod_compose_executor::git::{GitSource, Repository};
-use isopod_compose_executor::{Event, Labeled, Reporter, containers};
+use isopod_compose_executor::{Event, Labeled, ProjectFiles, Reporter, containers};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, reparse, spell, typed};
 use isopod_docker_cli::session::Session;
 
 use super::console::{Console, warn};
 use super::pushed::read_commit;
-use super::up;
+use super::{site, up};
 
 /// The directory of the checkouts, below the user's data directory.
 const CHECKOUTS: &str = "isopod/git";
@@ -97,15 +99,16 @@ impl Checkout {
                 Err(error) if progress.commit.is_empty() => return Err(error),
                 Err(error) => warn(format!("{error:#}")),
                 Ok(commit) if progress.is_due(&commit) => {
-                    let failure = match self.deploy(session, flags, &repository, &commit).await {
-                        Ok(0) => None,
-                        Ok(code) => Some(format!("exit status {code}")),
-                        Err(error) => Some(isopod_base::chain(error.as_ref()).to_string()),
-                    };
-                    let next = progress.record(failure.is_none());
-                    match failure {
-                        Some(cause) => warn(format!("{} failed: {cause}\n{next}", short(&commit))),
-                        None => note(flags, &format!("Commit {}  Deployed", short(&commit))),
+                    let is_new = !progress.is_first;
+                    let outcome = self.follow(session, flags, &repository, &commit, is_new).await;
+                    let next = progress.record(outcome.is_ok());
+                    let commit = short(&commit);
+                    match outcome {
+                        Ok(status) => note(flags, &format!("Commit {commit}  {status}")),
+                        Err(error) => {
+                            let cause = isopod_base::chain(error.as_ref());
+                            warn(format!("{commit} failed: {cause}\n{next}"));
+                        }
                     }
                 }
                 Ok(_) => {}
@@ -113,6 +116,40 @@ impl Checkout {
             drop(repository);
             tokio::time::sleep(interval).await;
         }
+    }
+
+    /// Deploys a commit of a watched branch, and returns its status. One that `is_new` has arrived during
+    /// the watch. The one that a watch finds at its start may have been rolled back.
+    async fn follow(
+        &self,
+        session: &Rc<Session>,
+        flags: &Parsed,
+        repository: &Repository,
+        commit: &str,
+        is_new: bool,
+    ) -> Result<&'static str> {
+        if !is_new && self.was_replaced(session, flags, commit).await? {
+            return Ok("Left alone: another release has replaced it");
+        }
+        match self.deploy(session, flags, repository, commit).await? {
+            0 => Ok("Deployed"),
+            code => bail!("exit status {code}"),
+        }
+    }
+
+    /// Reports whether the application has run a commit, and runs another now.
+    async fn was_replaced(&self, session: &Session, flags: &Parsed, commit: &str) -> Result<bool> {
+        // Nothing was deployed from here, or only manifests, which have no releases.
+        let Ok(flags) = self.last_deployed(up::UP.flags, flags) else { return Ok(false) };
+        let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+        let Some(name) = files.name() else { return Ok(false) };
+        let Some(app) = site::open(session, &flags, name)?.app().await? else { return Ok(false) };
+
+        let has_it = |it: &&Release| it.commit.as_ref().is_some_and(|it| it.id == commit);
+        let mut own = app.releases.iter().filter(has_it).filter(|it| it.outcome != Outcome::Failed);
+        Ok(app.current.is_some()
+            && own.clone().next().is_some()
+            && own.all(|release| Some(release.number) != app.current))
     }
 
     async fn deploy(
@@ -286,12 +323,15 @@ fn has_manifests(directory: &Path) -> bool {
 struct Progress {
     commit: String,
     attempts_left: u32,
+    /// Whether the watch has seen no other.
+    is_first: bool,
 }
 
 impl Progress {
     fn is_due(&mut self, commit: &str) -> bool {
         if self.commit != commit {
-            *self = Self { commit: commit.to_owned(), attempts_left: ATTEMPTS_MAX };
+            let is_first = self.commit.is_empty();
+            *self = Self { commit: commit.to_owned(), attempts_left: ATTEMPTS_MAX, is_first };
         }
         self.attempts_left > 0
     }

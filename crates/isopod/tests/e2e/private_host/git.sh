@@ -50,6 +50,13 @@ wait $watcher || :
 
 isopod rollback "$url#main:web"
 await is one get 8080/page
+# The rollback outlasts a restart of the watcher.
+isopod up --watch-git --git-interval 200ms "$url#main:web" 2>/run/watch.log &
+watcher=$!
+await grep -qE 'Commit .* (Deployed|Left alone)' /run/watch.log
+kill $watcher
+wait $watcher || :
+is one get 8080/page
 isopod up -f compose.yaml "$url#main:web"
 await is two get 8080/page
 
