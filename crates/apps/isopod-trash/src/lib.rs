@@ -119,7 +119,20 @@ impl Trash {
             .collect())
     }
 
-    /// Puts that part back, and gives the data that it replaces to the new entry `successor`.
+    /// Opens this node's part of a cluster's entry, or begins it. An earlier attempt may have filled it.
+    pub fn open_for_cluster(
+        &self,
+        id: &str,
+        application: &str,
+        author: &Author,
+    ) -> Result<OpenEntry> {
+        match self.open(application, id) {
+            Err(Error::Unknown(_)) => self.create_for_cluster(id, application, author),
+            opened => opened,
+        }
+    }
+
+    /// Puts that part back, and gives the data that it replaces to the entry `successor`.
     pub fn exchange(
         &self,
         application: &str,
@@ -128,7 +141,7 @@ impl Trash {
         author: &Author,
     ) -> Result<()> {
         let entry = self.open(application, id)?;
-        let mut replaced = self.create_for_cluster(successor, application, author)?;
+        let mut replaced = self.open_for_cluster(successor, application, author)?;
         for (item, target) in entry.pending_paths() {
             if is_occupied(target) {
                 replaced.add(item.origin.clone(), target)?;

@@ -106,6 +106,23 @@ fn an_entry_is_only_its_applications_and_a_newer_one_is_left_alone() {
 }
 
 #[test]
+fn a_repeated_exchange_keeps_what_the_first_has_replaced() {
+    let root = data_root();
+    let trash = Trash::of(root.path());
+    let data = root.path().join("data");
+    let id = delete(root.path(), &data).id.clone();
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("rows"), "later orders").unwrap();
+
+    for _ in 0..2 {
+        trash.exchange("shop", &id, "0000beef", &Author::default()).unwrap();
+    }
+    assert_eq!(fs::read(data.join("rows")).unwrap(), b"orders");
+    trash.exchange("shop", "0000beef", "0000cafe", &Author::default()).unwrap();
+    assert_eq!(fs::read(data.join("rows")).unwrap(), b"later orders");
+}
+
+#[test]
 fn data_that_was_only_noted_outlasts_its_entry() {
     let root = data_root();
     let data = root.path().join("apps/shop/models");

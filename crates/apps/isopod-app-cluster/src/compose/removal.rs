@@ -205,7 +205,7 @@ pub(crate) async fn remove(
         let mut entry = None;
         if has_grace {
             let (id, doomed) =
-                (isopod_trash::new_id(), Doomed { claims: &doomed_claims, nodes: &[] });
+                (isopod_trash::new_id(), Doomed { claims: &doomed_claims, ..Doomed::default() });
             entry = Some(
                 Entry::create(client, &project.name, &whole.namespace, &id, "down", doomed).await?,
             );

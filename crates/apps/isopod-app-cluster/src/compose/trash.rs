@@ -66,6 +66,9 @@ pub struct Entry {
     /// The number of Secrets with a saved object each.
     object_count: usize,
     variables: Variables,
+    /// The ID of the entry whose return has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    made_by_return_of: Option<String>,
 }
 
 /// The data that a command is about to lose.
@@ -74,6 +77,8 @@ pub(super) struct Doomed<'a> {
     pub(super) claims: &'a [Value],
     /// The nodes on which it replaces directories.
     pub(super) nodes: &'a [String],
+    /// The ID of the entry that takes its place.
+    pub(super) replacement: Option<&'a str>,
 }
 
 impl Entry {
@@ -86,7 +91,7 @@ impl Entry {
         nodes: &[String],
         id: &str,
     ) -> Result<()> {
-        let doomed = Doomed { claims: &[], nodes };
+        let doomed = Doomed { nodes, ..Doomed::default() };
         Self::create(client, project, namespace, id, "restore", doomed).await.map(drop)
     }
 
@@ -126,6 +131,7 @@ impl Entry {
                 mounted,
                 running: running.collect(),
                 object_count: stores.len(),
+                made_by_return_of: doomed.replacement.map(str::to_owned),
                 variables: variables::Store::new(client, project, namespace)
                     .read()
                     .await?

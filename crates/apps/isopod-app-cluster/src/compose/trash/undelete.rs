@@ -17,14 +17,15 @@ use isopod_kube_workload::label_value;
 use isopod_transaction::review;
 use serde_json::Value;
 
-use super::{Doomed, Entry, OBJECT_TYPE, STORES, erase, parts_of};
+use super::{Doomed, ENTRY_TYPE, Entry, LABEL, OBJECT_TYPE, STORES, erase, parts_of};
 use crate::Deployed;
 use crate::compose::history::{Retired, values_until, values_until_now};
 use crate::compose::release::Request;
 use crate::compose::remains::Remains;
 use crate::compose::review::settle;
 use crate::compose::{
-    History, backups, data, document, is_outage, lock, removal, resource_of, volumes, warn,
+    History, backups, data, document, is_outage, lock, removal, resource_of, variables, volumes,
+    warn,
 };
 use crate::console::stderr;
 use crate::lifecycle::host_path;
@@ -84,7 +85,8 @@ impl Deployed {
                 replaced.extend(has_data.then(|| target.display().to_string()));
             }
         }
-        let is_running = !volumes::Deployed::read(client, query).await?.controllers.is_empty();
+        let controllers = volumes::Deployed::read(client, query).await?.controllers;
+        let is_running = !controllers.is_empty();
         let mut losses = review::undeletion(name, is_running, &replaced);
         losses.extend(Box::pin(crate::compose::unmounted::losses(client, name, query)).await?);
         settle(name, losses, &mut accepted)?;
@@ -94,10 +96,23 @@ impl Deployed {
             past_values.merge(values_until(&stores, time), Timestamp::now().seconds());
         }
 
-        let doomed = Doomed { claims: &claims, nodes: &entry.nodes };
-        let id = isopod_trash::new_id();
-        let present =
-            Entry::create(client, name, &query.namespace, &id, "trash restore", doomed).await?;
+        let unfinished = self.unfinished_successor(entry, &controllers, &claims).await?;
+        let is_resumed = unfinished.is_some();
+        let present = match unfinished {
+            Some(present) => present,
+            None => {
+                let replacement = Some(entry.id.as_str());
+                let doomed = Doomed { claims: &claims, nodes: &entry.nodes, replacement };
+                let id = isopod_trash::new_id();
+                Entry::create(client, name, &query.namespace, &id, "trash restore", doomed).await?
+            }
+        };
+        let author = serde_json::to_string(&present.author)?;
+        let parameters = isopod_client::query(&[("successor", &present.id), ("author", &author)]);
+        // With a part on every node, the new entry can be brought back however far the exchange gets.
+        for node in &entry.nodes {
+            present.call_node(client, Method::PUT, node, &parameters).await?;
+        }
         removal::remove_objects(client, query).await?;
         removal::await_absence(client, &Resource::PODS, query).await?;
         present.take_claims(client).await?;
@@ -105,8 +120,6 @@ impl Deployed {
         for pair in entry.pairs() {
             pair.put_back(client).await?;
         }
-        let author = serde_json::to_string(&present.author)?;
-        let parameters = isopod_client::query(&[("successor", &present.id), ("author", &author)]);
         for node in &entry.nodes {
             let exchanged = entry.call_node(client, Method::POST, node, &parameters).await;
             exchanged.with_context(|| format!("{name} is stopped: run this command again"))?;
@@ -120,13 +133,52 @@ impl Deployed {
         }
         backups::restore_variables(client, name, &query.namespace, &entry.variables).await?;
 
-        if is_running || !replaced.is_empty() || present.variables != entry.variables {
+        if is_resumed || is_running || !replaced.is_empty() || present.variables != entry.variables
+        {
             present.announce()?;
         } else {
             self.erase_entry(&present).await?;
         }
         let release = resume_record(client, query, past_values).await?;
         Ok(release.filter(|_| !entry.running.is_empty()))
+    }
+
+    /// Returns the entry that an interrupted return of `entry` has made, if that still has all of the
+    /// application's state. A second one would get only the rest of the data, and none of its releases.
+    async fn unfinished_successor(
+        &self,
+        entry: &Entry,
+        controllers: &[Value],
+        claims: &[Value],
+    ) -> Result<Option<Entry>> {
+        let client = &self.connection.client;
+        let query = Query { labels: LABEL.into(), ..Query::in_namespace(&entry.namespace) };
+        let query = Query { fields: format!("type={ENTRY_TYPE}"), ..query };
+        let secrets = objects::list::<Secret>(client, &query).await?;
+        let successors = secrets.iter().filter_map(|secret| {
+            let found = Entry::decode(secret).ok()?;
+            let is_successor = found.made_by_return_of.as_ref() == Some(&entry.id)
+                && found.application == entry.application;
+            is_successor.then_some((secret.metadata.creation_timestamp?.seconds(), found))
+        });
+        let Some((created_s, last)) = successors.max_by_key(|(created_s, _)| *created_s) else {
+            return Ok(None);
+        };
+
+        let is_older = |controller: &Value| {
+            let created = Timestamp::parse(controller["metadata"]["creationTimestamp"].text());
+            created.is_ok_and(|time| time.seconds() < created_s)
+        };
+        let is_held = |claim: &Value| {
+            last.claims.iter().any(|it| it["spec"]["volumeName"] == claim["spec"]["volumeName"])
+        };
+        let store = variables::Store::new(client, &self.name, &entry.namespace);
+        let variables = store.read().await?.variables;
+        let has_everything = controllers.iter().all(is_older)
+            && claims.iter().all(is_held)
+            && [&last.variables, &entry.variables].contains(&&variables)
+            && saved_stores(client, &last).await.is_ok();
+        Ok(has_everything.then_some(last))
     }
 
     async fn erase_entry(&self, entry: &Entry) -> Result<()> {

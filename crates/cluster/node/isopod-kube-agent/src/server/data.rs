@@ -25,7 +25,8 @@ pub(super) async fn changes(worker: &Worker) -> Result<Vec<Value>, Refusal> {
 }
 
 /// Serves this node's part of an entry of the cluster's trash. `GET` lists its targets, `DELETE` erases it,
-/// and `POST` puts it back. That takes the ID of the `successor`, and its `author` as JSON.
+/// and `POST` puts it back. That takes the ID of the `successor`, and its `author` as JSON. `PUT` with an
+/// `author` begins an empty part, unless there is one.
 pub(super) async fn trash(
     agent: &Agent,
     method: &Method,
@@ -47,10 +48,14 @@ pub(super) async fn trash(
             let author = serde_json::from_str(&author).map_err(Refusal::bad_request)?;
             json(&trash.exchange(&application, &id, &successor, &author).map_err(refuse)?)
         }
+        Method::PUT => {
+            let author = serde_json::from_str(&author).map_err(Refusal::bad_request)?;
+            json(&trash.open_for_cluster(&id, &application, &author).map(drop).map_err(refuse)?)
+        }
         Method::DELETE => {
             json(&trash.open(&application, &id).and_then(|it| it.erase()).map_err(refuse)?)
         }
-        _ => Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "expected GET, POST or DELETE")),
+        _ => Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "expected GET, PUT, POST or DELETE")),
     };
     tokio::task::spawn_blocking(work).await.map_err(Refusal::internal)?
 }
