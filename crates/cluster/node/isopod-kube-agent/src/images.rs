@@ -146,8 +146,10 @@ pub(crate) async fn ensure(
     }
 
     let is_current_copy = search.ask_nodes_first().await.map_err(|error| match error {
-        // No pull has failed, so the pod must not wait for a back-off once the runtime is back.
-        Error::Inspect { .. } => Reason::new("ImageInspectError", describe(&error)),
+        // No pull has failed, so the pod must not wait for a back-off once the runtime or the node is back.
+        Error::Inspect { .. } | Error::Unanswered(_) => {
+            Reason::new("ImageInspectError", describe(&error))
+        }
         _ => search.fail(failures, &error, true),
     })?;
     if let Some(image) = search.present(is_current_copy).await? {
@@ -311,7 +313,14 @@ impl Search<'_> {
     async fn ask_nodes(&self, stage: Stage) -> Result<bool, Error> {
         let agent = &self.worker.agent;
         let text = self.text;
-        match Box::pin(sharing::update(agent, &self.reference, stage)).await? {
+        let outcome = Box::pin(sharing::update(agent, &self.reference, stage)).await;
+        // A container that restarts with the image that it had goes back to nothing older.
+        if matches!(outcome, Err(Error::Unanswered(_)))
+            && self.image(&self.reference).await?.is_some_and(|image| self.has_run(&image))
+        {
+            return Ok(true);
+        }
+        match outcome? {
             Outcome::Unshared => Ok(false),
             Outcome::Current => Ok(true),
             Outcome::Copied(node) => {

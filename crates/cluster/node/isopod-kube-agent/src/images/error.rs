@@ -20,6 +20,8 @@ pub(super) enum Error {
     /// The failure with each node that has the image.
     #[error("{}", list(.0, ", "))]
     Copy(Vec<CopyError>),
+    #[error("node {0} may have a newer build of it, and does not answer")]
+    Unanswered(String),
     #[error("the copy was removed")]
     CopyRemoved,
     /// The failures of the pull and of the copy.

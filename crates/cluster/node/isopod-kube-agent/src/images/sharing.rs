@@ -151,8 +151,9 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
         None => stage == Stage::AfterRegistry { has_image: false },
     };
     let is_last_resort = matches!(stage, Stage::AfterRegistry { .. });
-    let mut nodes =
+    let expected =
         candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
+    let mut nodes = expected.clone();
     if !is_last_resort {
         agent.images.sharing.remove_silent(&mut nodes);
         if !nodes.is_empty() && (own.is_some() || is_present(agent, reference).await) {
@@ -161,6 +162,7 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     }
 
     let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
+    check_none_is_silent(reference, &expected, &offers, own.as_ref(), &lacking)?;
 
     // Removing the original is the way back to the registry's image.
     let is_withdrawn = |offer: &Offer| {
@@ -177,6 +179,25 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
 
     let own = own.as_ref().filter(|own| !is_withdrawn(own));
     take_best(agent, peers, reference, offers, own).await
+}
+
+/// Fails if the name is a build's, and a trusted one of the `expected` nodes has not answered. The cluster
+/// has not lost that node, and it may have a newer build.
+fn check_none_is_silent(
+    reference: &str,
+    expected: &[Arc<Node>],
+    offers: &[Offer],
+    own: Option<&Offer>,
+    lacking: &[&str],
+) -> Result<(), Error> {
+    let is_pinned = offers.iter().chain(own).any(|it| names_id(reference, &it.image.id));
+    if is_pinned || (offers.is_empty() && own.is_none()) {
+        return Ok(());
+    }
+    let has_answered =
+        |name: &str| lacking.contains(&name) || offers.iter().any(|it| it.node.name() == name);
+    let silent = expected.iter().find(|node| is_trusted(node) && !has_answered(node.name()));
+    silent.map_or(Ok(()), |node| Err(Error::Unanswered(node.name().to_owned())))
 }
 
 /// Returns whether a name has the tag `id-PREFIX`, by which `isopod up` pins the image with this ID.
