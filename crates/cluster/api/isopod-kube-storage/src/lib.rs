@@ -41,7 +41,7 @@ pub use isopod_etcd_client::{Options as RemoteOptions, TlsOptions as RemoteTls};
 pub use keys::{KeyRotation, KeyStage};
 pub use object::{Key, Object};
 pub use pairs::Pairs;
-pub use record::{EncryptionKey, write_time_s};
+pub use record::{EncryptionKey, edit_stored, write_time_s};
 pub use remote::Remote;
 pub use storage::{Storage, Write};
 

@@ -115,6 +115,19 @@ pub fn write_time_s(value: &[u8]) -> Option<i64> {
     Some(i64::from_be_bytes(*rest.first_chunk()?))
 }
 
+/// Returns a stored value with the payload that `edit` makes of its own, encrypted with the last of
+/// `ciphers`. A value stays as it is if `edit` returns `None`.
+pub fn edit_stored(
+    key: &[u8],
+    value: &Bytes,
+    ciphers: &[EncryptionKey],
+    edit: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
+) -> Result<Bytes> {
+    let record = Record::decode(key, value, ciphers)?;
+    let Some(payload) = edit(&record.payload) else { return Ok(value.clone()) };
+    Ok(Record { payload: payload.into(), ..record }.encode(key, ciphers.last()))
+}
+
 fn decrypt(cipher: &EncryptionKey, key: &[u8], sealed: &[u8]) -> Option<Bytes> {
     let (nonce, sealed) = sealed.split_first_chunk()?;
     let mut buffer = sealed.to_vec();

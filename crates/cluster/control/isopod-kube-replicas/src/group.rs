@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use crate::{Error, Result, decode};
 
-pub(crate) const NAMESPACE: &str = "isopod-replicas";
+/// The namespace of the records.
+pub const NAMESPACE: &str = "isopod-replicas";
 /// The prefix of the label that a group's primary has.
 pub(crate) const PRIMARY_LABEL_PREFIX: &str = "replicas.isopod.io/";
 /// The value of that label, which the group's volumes select.
@@ -123,6 +124,15 @@ pub fn query() -> Query {
     let mut query = Query::with_fields(format!("type={SECRET_TYPE}"));
     query.namespace = NAMESPACE.into();
     query
+}
+
+/// Returns a record's Secret as a restore of a snapshot must store it, or `None` for any other Secret.
+pub fn restored(mut secret: Value) -> Option<Value> {
+    // No node acts on a record that cannot be read.
+    let mut group = Group::decode(secret.clone()).ok().filter(|_| secret["type"] == SECRET_TYPE)?;
+    group.record.roles = group.record.roles.restored();
+    secret["data"] = group.encode()["data"].take();
+    Some(secret)
 }
 
 pub(crate) fn key(id: &str) -> Key {

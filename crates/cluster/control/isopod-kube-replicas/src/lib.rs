@@ -23,7 +23,10 @@ use isopod_kube_types::{Kind, decode_lossy};
 
 pub use {
     controller::{run as run_controller, storage_class},
-    group::{Group, PORTS, query as records_query},
+    group::{
+        Group, NAMESPACE as RECORDS_NAMESPACE, PORTS, query as records_query,
+        restored as restored_record,
+    },
     node::{NodeOptions, run as run_node},
     report::{check_nodes, lack},
     support::announce,

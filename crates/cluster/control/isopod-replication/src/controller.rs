@@ -48,6 +48,11 @@ pub struct Survey<'a> {
 
 /// Returns the roles as they should be.
 pub fn supervise(roles: &Roles, survey: &Survey<'_>) -> Roles {
+    // A higher epoch could hide from an absent member that the record is older than its copy.
+    if !roles.unconfirmed.is_empty() {
+        return roles.clone();
+    }
+
     let mut next = roles.in_next_epoch();
     let spare = survey.spare.map(|node| Member { node: node.to_owned(), seat: next.epoch });
     let has_primary =

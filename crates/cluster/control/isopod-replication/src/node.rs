@@ -65,6 +65,8 @@ pub enum Step {
 pub enum Refusal {
     /// The record is older than the copy.
     RecordRolledBack,
+    /// The record was restored, and a member has not said whether its copy is newer.
+    Unconfirmed,
     /// The only current copy is missing or incomplete.
     NoData,
 }
@@ -73,6 +75,16 @@ pub enum Refusal {
 pub fn decide(node: &str, roles: &Roles, seen: &Observation) -> Step {
     if roles.epoch < seen.highest_epoch {
         return Step::Refuse(Refusal::RecordRolledBack);
+    }
+    if roles.unconfirmed.iter().any(|it| it == node) {
+        let mut confirmed = roles.clone();
+        confirmed.unconfirmed.retain(|it| it != node);
+        // A node without its copy has lost the epoch too.
+        let can_tell = seen.seat.is_some() || roles.state == State::Blank;
+        return if can_tell { Step::Record(confirmed) } else { Step::Refuse(Refusal::Unconfirmed) };
+    }
+    if !roles.unconfirmed.is_empty() {
+        return roles.member(node).map_or(Step::Wait, |_| Step::Refuse(Refusal::Unconfirmed));
     }
     let Some(member) = roles.member(node) else {
         return match (seen.device, seen.seat) {

@@ -22,6 +22,9 @@ pub struct Roles {
     /// a write without a change gets no new revision.
     #[serde(default)]
     pub reconnections: u64,
+    /// After a restore: the members that have yet to confirm that they have seen no later record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
 }
 
 /// A node with a copy.
@@ -68,7 +71,13 @@ impl Roles {
             handover: None,
             successor: None,
             reconnections: 0,
+            unconfirmed: Vec::new(),
         }
+    }
+
+    /// Returns the roles as a snapshot brings them back. Either member may have gone on alone since.
+    pub fn restored(&self) -> Self {
+        Self { unconfirmed: self.members().map(|it| it.node.clone()).into(), ..self.clone() }
     }
 
     /// Returns the primary and the standby.
@@ -85,6 +94,7 @@ impl Roles {
     pub fn claimed_by(&self, node: &str) -> Self {
         let mut roles =
             Self { state: State::Stale, handover: None, successor: None, ..self.in_next_epoch() };
+        roles.unconfirmed.clear();
         if roles.standby.node == node {
             std::mem::swap(&mut roles.primary, &mut roles.standby);
         }

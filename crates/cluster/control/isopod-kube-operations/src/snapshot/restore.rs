@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use isopod_base::files::{self, FileError};
 use isopod_base::times::Timestamp;
-use isopod_kube_storage::{Embedded, write_time_s};
+use isopod_kube_replicas::{RECORDS_NAMESPACE, restored_record};
+use isopod_kube_storage::{Embedded, edit_stored, write_time_s};
 use isopod_mvcc::{
     Auth, Command, DeleteRequest, EventKind, Import, KeyRange, KeyValue, RangeRequest, Request,
     State, Version,
@@ -21,6 +22,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::format::{self, Content, FormatError, Header};
 use super::{Error, OBJECTS_PREFIX, create_private_directory};
+use crate::rotation::key_file;
 
 const STORE: &str = "store";
 /// The keys of the Leases by which agents find servers. Each server writes its own at start.
@@ -74,6 +76,7 @@ impl Restore {
         let Self { header, mut content, mut staging } = self;
         content.keys.retain(|(key, _)| !key.starts_with(SERVER_LEASES.as_bytes()));
         content.keys.retain(|(key, _)| key[..] != *SITE_TOKENS.as_bytes());
+        doubt_replica_records(&mut content)?;
         let mut config = Embedded::config(&staging.new_store());
         // A new cluster ID keeps the old members out.
         config.cluster_token = isopod_base::id::full();
@@ -84,6 +87,23 @@ impl Restore {
         }
         staging.commit()
     }
+}
+
+/// Makes each record of replicated volumes wait for its members, since it may call a stale copy current.
+fn doubt_replica_records(content: &mut Content) -> Result<(), Error> {
+    let file = content.files.iter().find(|(name, _)| name == key_file::PATH);
+    let keys = file.map(|(name, bytes)| key_file::decode(bytes, name.as_ref())).transpose();
+    let ciphers = key_file::ciphers(&keys.map_err(store_error)?.unwrap_or_default());
+
+    let doubt = |payload: &[u8]| {
+        let secret = restored_record(serde_json::from_slice(payload).ok()?)?;
+        Some(secret.to_string().into_bytes())
+    };
+    let prefix = format!("{OBJECTS_PREFIX}secrets/{RECORDS_NAMESPACE}/");
+    for (key, value) in content.keys.iter_mut().filter(|it| it.0.starts_with(prefix.as_bytes())) {
+        *value = edit_stored(key, value, &ciphers, doubt)?;
+    }
+    Ok(())
 }
 
 /// A copy of a member's store in which it is the only member.

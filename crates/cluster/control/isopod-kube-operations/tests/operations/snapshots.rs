@@ -2,9 +2,13 @@
 
 use std::fs;
 
+use isopod_kube_operations::rotation::key_file;
 use isopod_kube_operations::snapshot::format::{self, Content, FormatError, Header};
 use isopod_kube_operations::snapshot::{self, Error, Restore, Snapshots};
 use isopod_kube_storage::{Embedded, Key, Storage, Write};
+use isopod_kube_types::core::Secret;
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Bytes, Json};
 use serde_json::json;
 
 type Result = std::result::Result<(), Box<dyn std::error::Error>>;
@@ -68,6 +72,12 @@ async fn a_restore_brings_back_objects_and_keys_at_higher_revisions() -> Result 
         storage.put(Write::new(&Key::new("configmaps", "default", name), 0, "me"), &object).await
     };
     put("before").await?;
+    for name in ["isopod-accounts", "isopod-tokens"] {
+        let object = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}});
+        storage
+            .put(Write::new(&Key::new("secrets", "kube-system", name), 0, "me"), &object)
+            .await?;
+    }
     let snapshots =
         Snapshots::new(old.join("snapshots"), old.clone(), "a".into(), &["token", "absent"]);
     let saved = snapshots.save(storage.backend(), "test").await?;
@@ -81,7 +91,53 @@ async fn a_restore_brings_back_objects_and_keys_at_higher_revisions() -> Result 
     let objects = restored.all("configmaps", "");
     assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["before"]);
     assert!(objects[0].revision > newest);
+    // A token may have been revoked since the snapshot.
+    let secrets = restored.all("secrets", "");
+    assert_eq!(Vec::from_iter(secrets.iter().map(|object| object.name())), ["isopod-accounts"]);
     assert!(restored.watch("configmaps", newest).poll().is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restored_record_of_replicated_volumes_waits_for_its_members() -> Result {
+    const KEY: [u8; 32] = [7; 32];
+    let root = isopod_testkit::temp_dir("replicas")?;
+    let (old, new) = (root.path().join("old"), root.path().join("new"));
+    let open = async |server: &std::path::Path| {
+        let store = Box::new(Embedded::open(&server.join("store")).await?);
+        Storage::open(store, key_file::ciphers(&[KEY])).await
+    };
+    let storage = open(&old).await?;
+    fs::create_dir(old.join("cred"))?;
+    fs::write(old.join(key_file::PATH), KEY)?;
+    fs::write(old.join("token"), TOKEN)?;
+
+    let record = json!({"version": 1, "namespace": "shop", "name": "", "port": 7700, "secret": "s",
+        "roles": {"epoch": 3, "primary": {"node": "a", "seat": 0},
+            "standby": {"node": "b", "seat": 0}, "state": "Current", "handover": null},
+        "sizeBytes": 1, "desiredBytes": 1, "isFormatted": true, "isDeleted": false, "volumes": {},
+        "reports": {}});
+    let name = isopod_base::Digest::sha256(b"shop/").short().to_owned();
+    let secret = Secret {
+        metadata: ObjectMeta::named("isopod-replicas", &name),
+        r#type: "isopod.io/replica-group".into(),
+        data: [("record", Bytes(record.to_string().into_bytes()))].into(),
+        ..Secret::default()
+    }
+    .to_json();
+    storage
+        .put(Write::new(&Key::new("secrets", "isopod-replicas", &name), 0, "me"), &secret)
+        .await?;
+
+    let files = &["token", key_file::PATH];
+    let snapshots = Snapshots::new(old.join("snapshots"), old.clone(), "a".into(), files);
+    let saved = snapshots.save(storage.backend(), "test").await?;
+    Restore::prepare(&saved.path, TOKEN, &new)?.commit()?;
+
+    let secret = Secret::from_json(&open(&new).await?.all("secrets", "")[0].parse())?;
+    let Bytes(text) = secret.data.get("record").ok_or("the Secret has no record")?;
+    let record: serde_json::Value = serde_json::from_slice(text)?;
+    assert_eq!(record["roles"]["unconfirmed"], json!(["a", "b"]));
     Ok(())
 }
 

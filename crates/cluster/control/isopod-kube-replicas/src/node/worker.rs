@@ -310,6 +310,10 @@ impl Worker {
                     "the record is older than the copy, as after a restore; {PROMOTE_ADVICE}"
                 )))
             }
+            Step::Refuse(Refusal::Unconfirmed) => Err(Error::Refused(format!(
+                "the record was restored, and waits for the copy on {}; if that is lost, {PROMOTE_ADVICE}",
+                record.roles.unconfirmed.join(" and ")
+            ))),
             Step::Refuse(Refusal::NoData) => Err(Error::Refused(format!(
                 "the copy in {} is missing or incomplete; mount its disk, or {PROMOTE_ADVICE}",
                 self.image.directory.display()

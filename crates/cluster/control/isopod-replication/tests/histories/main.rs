@@ -416,6 +416,36 @@ fn a_restored_record_neither_promotes_nor_deletes_a_copy() {
 }
 
 #[test]
+fn a_restored_record_waits_for_both_members() {
+    // `b` was cut off after the snapshot, and `a`, which has gone on alone, is down.
+    let device = Device {
+        role: Role::Secondary,
+        disk: Disk::UpToDate,
+        connection: Connection::StandAlone,
+        is_frozen: false,
+    };
+    let seen = Observation {
+        device: Some(device),
+        seat: Some(0),
+        degraded_for: Duration::from_secs(60),
+        ..Observation::default()
+    };
+    assert!(matches!(decide("b", &current(), &seen), Step::Claim(_)));
+
+    let Step::Record(roles) = decide("b", &current().restored(), &seen) else {
+        panic!("no record")
+    };
+    assert_eq!(decide("b", &roles, &seen), Step::Refuse(Refusal::Unconfirmed));
+    assert_eq!(supervise(&roles, &Survey { primary: Health::Down, ..OVERDUE }), roles);
+    let ahead = Observation { highest_epoch: roles.epoch + 1, ..seen };
+    assert_eq!(decide("a", &roles, &ahead), Step::Refuse(Refusal::RecordRolledBack));
+
+    // If nothing has happened since the snapshot, nobody is asked.
+    assert_eq!(decide("a", &roles, &seen), Step::Record(current()));
+    assert!(roles.claimed_by("b").unconfirmed.is_empty());
+}
+
+#[test]
 fn a_stale_standby_stays_while_the_primary_has_no_sound_copy() {
     let roles = Roles::new("a", "b").claimed_by("a");
     for (is_primary_sound, expected) in [(true, "c"), (false, "b")] {
