@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use isopod_app::{Loss, LossClass, parent_of};
 use isopod_docker_types::{FilesystemChange, change_kind};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
+use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_types::core::Node;
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_transaction::review;
@@ -29,9 +30,34 @@ pub(crate) async fn losses(
     if parent_of(project).is_some() {
         return Ok(BTreeSet::new());
     }
-    let running = Query { fields: "status.phase=Running".into(), ..query.clone() };
-    let mut pods = client.list(&Resource::PODS, &running).await?;
-    pods.retain(|pod| !pod.is_terminating());
+    losses_among(client, client.list(&Resource::PODS, query).await?).await
+}
+
+/// Returns the losses of the pods on a node that `counts`, each with its project.
+pub async fn on_node(
+    client: &Client,
+    node: &str,
+    counts: impl Fn(&Value) -> bool,
+) -> Result<Vec<(String, Loss)>> {
+    let query = Query {
+        labels: PROJECT_LABEL.into(),
+        ..Query::with_fields(format!("spec.nodeName={node}"))
+    };
+    let mut by_project = BTreeMap::<String, Vec<Value>>::new();
+    for pod in client.list(&Resource::PODS, &query).await?.into_iter().filter(counts) {
+        let project = pod.label(PROJECT_LABEL).unwrap_or_default().to_owned();
+        by_project.entry(project).or_default().push(pod);
+    }
+
+    let mut all = Vec::new();
+    for (project, pods) in by_project.into_iter().filter(|(name, _)| parent_of(name).is_none()) {
+        all.extend(losses_among(client, pods).await?.into_iter().map(|it| (project.clone(), it)));
+    }
+    Ok(all)
+}
+
+async fn losses_among(client: &Client, mut pods: Vec<Value>) -> Result<BTreeSet<Loss>> {
+    pods.retain(|pod| pod["status"]["phase"] == "Running" && !pod.is_terminating());
     let answers = join_all(pods.iter().map(|pod| examine(client, pod))).await;
 
     let mut by_service = BTreeMap::<String, BTreeSet<PathBuf>>::new();

@@ -19,6 +19,7 @@ use isopod_kube_types::core::{
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::{DeleteOptions, ObjectMeta};
 use isopod_kube_types::{Json, Meta};
+use isopod_kube_volumes::old_copy;
 use isopod_kube_volumes::provisioned::DATA;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -78,6 +79,8 @@ struct Driver<P> {
     stopping: Option<Stopping>,
     /// The time since which the target's server has not answered.
     target_lost: Option<Instant>,
+    /// The ID of the drain that this server has seen under way as its source.
+    draining: Option<String>,
 }
 
 /// The session under which the source remembers what it has sent for a transfer.
@@ -131,6 +134,7 @@ pub async fn run(client: Client, options: Options, projects: impl Projects) -> I
         failing: None,
         stopping: None,
         target_lost: None,
+        draining: None,
     };
     loop {
         changed.notified().await;
@@ -208,6 +212,12 @@ impl<P: Projects> Driver<P> {
             let notes = paths::mark_given(&transfer)?;
             transfer.progress.notes.extend(notes);
         }
+        if transfer.kind == Kind::Drain && transfer.source == self.options.name {
+            // A full disk must not keep this server from standing in for the target.
+            if let Err(error) = self.mark_old_copies(&transfer, is_given) {
+                tracing::warn!("an old copy is not marked: {}", isopod_base::chain(&error));
+            }
+        }
         if transfer.progress.phase.is_final() {
             // The others may have given up on this server while it was setting the taint.
             if transfer.progress.phase == Phase::Failed && transfer.target == self.options.name {
@@ -227,6 +237,23 @@ impl<P: Projects> Driver<P> {
             return Ok(Some(RETRY_DELAY));
         }
         mover::advance(&mut Turn { driver: self, transfer, objects, action }).await.map(Some)
+    }
+
+    /// Marks the source's directories once the target has their data. The record of a drain that had ended
+    /// before this process began marks nothing: the data may have returned since.
+    fn mark_old_copies(&mut self, transfer: &Transfer, is_given: bool) -> Result<()> {
+        if !transfer.progress.phase.is_final() {
+            self.draining = Some(transfer.id.clone());
+        }
+        if is_given && self.draining.as_ref() == Some(&transfer.id) {
+            let volumes = transfer.volumes.iter().map(|it| Path::new(it.source_path()));
+            let copied = transfer.directories().filter(|it| it.copy.is_some());
+            volumes.chain(copied.map(|it| it.path.as_path())).try_for_each(old_copy::mark)?;
+        }
+        if transfer.progress.phase.is_final() {
+            self.draining = None;
+        }
+        Ok(())
     }
 
     /// Returns whether the target's server has been silent for long. Its agent outlives it, and keeps

@@ -57,6 +57,12 @@ pub struct Directory {
 }
 
 impl ProjectPaths {
+    /// Lets pods use this machine's directories, even if a drain has left them behind.
+    pub fn adopt(&self) -> Result<()> {
+        let mut own = self.directories.iter().filter(|it| it.path.is_dir());
+        Ok(own.try_for_each(|it| isopod_kube_volumes::old_copy::unmark(&it.path))?)
+    }
+
     /// Reports whether a pod has not ended, and may mount one of the directories.
     pub fn is_used_by(&self, pod: &Pod) -> bool {
         let is_own =

@@ -8,6 +8,7 @@ use crate::{Error, at};
 
 /// Checks that `path` is of a `hostPath` type, and creates it for the `...OrCreate` types.
 pub fn check_host_path(path: &Path, kind: &str) -> Result<(), Error> {
+    crate::old_copy::refuse(path)?;
     let created = match kind {
         "DirectoryOrCreate" if !path.exists() => {
             DirBuilder::new().recursive(true).mode(0o755).create(path)

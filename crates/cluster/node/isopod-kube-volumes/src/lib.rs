@@ -20,6 +20,7 @@ mod group;
 mod host_path;
 mod local;
 mod mounts;
+pub mod old_copy;
 pub mod provisioned;
 mod subpath;
 mod tree;
@@ -55,6 +56,13 @@ pub enum Error {
         /// The kind of file that was expected.
         expected: &'static str,
     },
+    /// The data has moved to another node, as this file says.
+    #[error(
+        "a drain has moved this data to another node: restore a snapshot from after that, or delete {} \
+         to go on with the old copy",
+        .0.display()
+    )]
+    OldCopy(PathBuf),
     /// A directory was kept because something is mounted in it.
     #[error("{} is still mounted", .0.display())]
     StillMounted(PathBuf),

@@ -41,6 +41,7 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
 
     let projects = ServerProjects { client: client.clone(), node: own.into() };
     for paths in &adopted {
+        paths.adopt()?;
         projects.tie(paths, hostname).await?;
         say(&format!(
             "{} now uses the files on {own}. `isopod status` shows whether it runs.",

@@ -3,15 +3,19 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use http::Method;
 use isopod_app_move::Kind;
 use isopod_app_move::transfer::plan::{Inventory, Survey};
 use isopod_app_move::transfer::{DEPENDENCY_DEPTH, Transfer};
+use isopod_command::output::sanitize;
 use isopod_kube_client::{Client, Key, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::{StopOrder, evict, is_up};
+use isopod_kube_operations::routes::PREFIX;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PodPhase};
 use isopod_kube_types::lean::Pod;
+use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{
@@ -19,6 +23,7 @@ use super::{
     list_pods, movable_paths, other_rows, owner, preflight, print_plan, report_volumes, say,
     stop_order,
 };
+use crate::compose::unmounted;
 
 /// The time after which a scheduled run that has not started is taken to be stuck.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -33,6 +38,8 @@ const MOUNTED_DATA_SUFFIX: &str = "/mount/data";
 struct Plan {
     survey: Survey,
     inventory: Inventory,
+    /// Whether a pod has data outside its volumes.
+    loses_data: bool,
     /// The servers' part, if the node has data.
     transfer: Option<Transfer>,
 }
@@ -58,13 +65,17 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
         Last::Running(running) => Some(finish_transfer(client, &running).await?),
     };
 
-    let Plan { survey, mut inventory, transfer } = plan(client, name, to).await?;
+    let Plan { survey, mut inventory, loses_data, transfer } = plan(client, name, to).await?;
     if request.is_dry_run {
         return Ok(());
     }
     ensure!(
         inventory.stuck_pods.is_empty() || request.is_forced,
         "the pods that are marked STOP would stay down; --force accepts that"
+    );
+    ensure!(
+        !loses_data || request.is_forced,
+        "the data that is marked LOSE would go with its pods; --force accepts that"
     );
     ask(QUESTION, request.is_confirmed)?;
 
@@ -181,8 +192,15 @@ async fn plan(client: &Client, name: &str, to: Option<&str>) -> Result<Plan> {
         inventory.runs.iter().map(|pod| format!("await\tpod {}\ta scheduled run", pod.key())),
     );
     rows.extend(other_rows(&inventory));
+    let restarts = |pod: &Value| inventory.pods.iter().any(|it| pod["metadata"]["uid"] == it.uid());
+    let lost = Box::pin(unmounted::on_node(client, name, restarts)).await?;
+    let loses_data = !lost.is_empty();
+    rows.extend(
+        lost.iter()
+            .map(|(project, loss)| format!("LOSE\tdata of {project}\t{}", sanitize(&loss.text))),
+    );
     print_plan(&format!("Drain {name}:"), &rows)?;
-    Ok(Plan { survey, inventory, transfer })
+    Ok(Plan { survey, inventory, loses_data, transfer })
 }
 
 /// Moves the stateless dependents of the pods with data, while those still answer. The node is open
@@ -286,6 +304,12 @@ async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<Transfe
     }
     if !done.paths.is_empty() {
         say(&format!("The old directories stay on {} too.", done.source))?;
+    }
+
+    // Earlier snapshots name the old copies, on which no pod starts.
+    let route = format!("{PREFIX}snapshots/post-drain");
+    if let Err(error) = client.send(Method::POST, &route, &Value::Null).await {
+        say(&format!("Warning: run `isopod cluster snapshot save`, which has failed: {error}"))?;
     }
     Ok(done)
 }

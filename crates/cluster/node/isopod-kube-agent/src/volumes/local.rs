@@ -28,6 +28,7 @@ pub(super) async fn mount(
     let is_block = persistent.spec.volume_mode == Some(VolumeMode::Block);
 
     let metadata = std::fs::metadata(&path).map_err(|_| Error::NoPath(path.clone()))?;
+    isopod_kube_volumes::old_copy::refuse(&path)?;
     match (metadata.file_type().is_block_device(), is_block) {
         (true, false) => {
             let device = LocalDevice::new(persistent.name(), &path, fs_type.as_deref());

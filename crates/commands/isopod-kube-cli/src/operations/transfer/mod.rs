@@ -42,7 +42,7 @@ pub(crate) static DRAIN: Action = Action {
             boolean(
                 "force",
                 'f',
-                "Also stop the pods that cannot run elsewhere, and runs that do not end",
+                "Also stop the pods that cannot run elsewhere or lose data, and runs that do not end",
             ),
             text("to", ' ', "Server that gets the volumes (default: chosen by their pods' rules)"),
         ],
