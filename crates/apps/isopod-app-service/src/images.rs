@@ -1,7 +1,45 @@
-//! Decides whether a release keeps the image that a service has, although it has built another.
+//! A release's images: the facts for their review, and whether a service keeps the image that it has.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::BuildStamp;
+use isopod_client::api::optional;
+use isopod_client::{Client, ClientError};
+use isopod_compose::{Project, labels};
 use isopod_docker_types::ImageInspect;
+
+/// Returns the names that a project builds, unless it has built their present image. Each has that
+/// image's ID, if there is one.
+///
+/// # Errors
+/// The engine does not answer.
+pub async fn claimed_images(
+    engine: &Client,
+    project: &Project,
+) -> Result<BTreeMap<String, Option<String>>, ClientError> {
+    let mut claimed = BTreeMap::new();
+    for name in built_images(project) {
+        let present = optional(engine.images().inspect(&name).await)?;
+        let builder =
+            present.as_ref().and_then(|it| it.config.as_ref()?.labels.get(labels::PROJECT));
+        if builder != Some(&project.name) {
+            claimed.insert(name, present.map(|it| it.id));
+        }
+    }
+    Ok(claimed)
+}
+
+/// Returns the images of a project that it does not build.
+#[must_use]
+pub fn pulled_images(project: &Project) -> BTreeSet<String> {
+    let all = BTreeSet::from_iter(project.services.values().map(|it| project.image_of(it)));
+    &all - &built_images(project)
+}
+
+fn built_images(project: &Project) -> BTreeSet<String> {
+    let built = project.services.values().filter(|service| service.at("build").is_some());
+    built.flat_map(|it| it.words("build.tags").into_iter().chain([project.image_of(it)])).collect()
+}
 
 /// Reports whether the `present` image can stay in place of the one that was just `built`.
 #[must_use]

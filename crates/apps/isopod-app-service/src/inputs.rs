@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Loss, Release, Source};
-use isopod_compose::FILE_NAMES;
+use isopod_compose::{FILE_NAMES, normalize_name};
 use isopod_compose_executor::load_source;
 use isopod_transaction::review::{Inputs, ValueSource};
 
@@ -50,6 +50,20 @@ pub fn compare_inputs(
     }
     // A source that this version cannot load any more must not keep its own fix out.
     Ok((old.and_then(|source| inputs_of(source).ok()), inputs_of(new)?))
+}
+
+/// Reports whether a project has the name of its checkout's folder, and no file or variable states one.
+#[must_use]
+pub fn is_named_by_folder(source: &Source) -> bool {
+    const VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+    // A checkout may be a path of Windows, or the URL of a webhook's repository.
+    let checkout = source.checkout.as_ref().unwrap_or(&source.directory).to_string_lossy();
+    let folder = checkout.rsplit(['/', '\\']).next().filter(|_| !checkout.contains("://"));
+    let states_name = |line: &str| line.starts_with("name:") || line.starts_with(VARIABLE);
+    folder.is_some_and(|folder| normalize_name(folder) == source.name)
+        && !source.shell.contains_key(VARIABLE)
+        && !source.texts.values().flat_map(|text| text.lines()).any(states_name)
 }
 
 /// Describes where a project's files and variables come from.

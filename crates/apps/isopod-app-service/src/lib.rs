@@ -55,11 +55,11 @@ pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_r
 pub use error::Error;
 pub use faults::faults;
 pub use finish::{finish, recover};
-pub use images::can_keep_image;
-pub use inputs::{compare_inputs, consent, prevailing_source_id};
+pub use images::{can_keep_image, claimed_images, pulled_images};
+pub use inputs::{compare_inputs, consent, is_named_by_folder, prevailing_source_id};
 pub use mounts::{
-    check_mounts, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
-    private_sources, sources_of,
+    check_mounts, data_in_layer, foreign_writers, idle_mounts, is_data_path, new_sources,
+    predecessors, private_sources, sources_of,
 };
 pub use review::review;
 pub use revision::Revision;

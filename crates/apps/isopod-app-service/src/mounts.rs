@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Inventory, Place};
-use isopod_transaction::review::Mount;
+use isopod_client::api::optional;
+use isopod_client::{Client, ClientError};
+use isopod_docker_types::{ContainerSummary, FilesystemChange, change_kind};
+use isopod_transaction::review::{self, Mount};
 
 use crate::error::Error;
 
@@ -17,6 +20,23 @@ const HOST_PATHS: [&str; 7] =
 #[must_use]
 pub fn is_data_path(path: &Path) -> bool {
     path.parent().is_some() && !HOST_PATHS.iter().any(|host_path| path.starts_with(host_path))
+}
+
+/// Returns the data that a container has outside any volume.
+///
+/// # Errors
+/// The engine does not answer.
+pub async fn data_in_layer(
+    client: &Client,
+    container: &ContainerSummary,
+) -> Result<BTreeSet<PathBuf>, ClientError> {
+    let path = format!("/containers/{}/changes", container.id);
+    let changes: Option<Vec<FilesystemChange>> = optional(client.get(&path).await)?.flatten();
+    let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
+    let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
+    // The mount point of a single file is in the container's layer too.
+    added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
+    Ok(review::data_among(&added))
 }
 
 /// Compares the mounts that run with those of a new release.

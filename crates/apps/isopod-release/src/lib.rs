@@ -31,7 +31,6 @@ pub use action::{
 pub use archive::{Archive, ArchiveError};
 pub use backup_age::backup_warning;
 pub use client::Audience;
-pub use engine::data_in_layer;
 pub use error::Error;
 pub use operations::is_anonymous;
 pub use worker::main as worker_main;

@@ -2,6 +2,8 @@
 //!
 //! An ordinary release has none. A question that people meet every day teaches them to say yes.
 
+mod neighbours;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -99,6 +101,21 @@ pub struct Proposal {
     pub installers: BTreeSet<String>,
     /// The mounts to which several replicas of a database server write.
     pub contested: Vec<Mount>,
+    /// The images that it does not build.
+    pub pulled_images: BTreeSet<String>,
+    /// The names that it builds, unless their present image is its own. Each has that image's ID, if any.
+    pub claimed_images: BTreeMap<String, Option<String>>,
+    /// Whether only a person's folder gives it its name.
+    pub is_named_by_folder: bool,
+}
+
+impl Proposal {
+    /// Reports whether its review needs [`Present::neighbours`].
+    #[must_use]
+    pub fn concerns_neighbours(&self, application: &Application) -> bool {
+        !self.claimed_images.is_empty()
+            || (self.is_named_by_folder && application.releases.is_empty())
+    }
 }
 
 /// The application and its site before a release.
@@ -112,6 +129,8 @@ pub struct Present {
     pub foreign: BTreeMap<String, Application>,
     /// The data outside any volume, by the names of the containers or services that the release ends.
     pub unmounted: BTreeMap<String, BTreeSet<PathBuf>>,
+    /// The records of the site's applications.
+    pub neighbours: Vec<Application>,
 }
 
 /// A `down` as the review sees it.
@@ -137,6 +156,7 @@ pub fn release(
 
     let mut losses = BTreeSet::from_iter(exchanged_data(present, proposal));
     losses.extend(shared_data(present, proposal, is_guarded));
+    losses.extend(neighbours::taken_images(application, present, proposal));
     if !is_guarded {
         return losses;
     }
@@ -151,6 +171,7 @@ pub fn release(
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| open_port(port, service)));
     losses.extend(unclaimed_installers(application, proposal));
+    losses.extend(neighbours::second_application(application, present, proposal));
 
     if let Some(takeover) = other_project(application, proposal) {
         // These would only repeat that the projects differ.

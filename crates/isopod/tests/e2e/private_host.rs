@@ -190,6 +190,25 @@ fn pods_on_a_node_reach_no_metadata_and_neither_lose_nor_show_data() {
 }
 
 #[test]
+fn builds_and_packet_sockets_reach_no_metadata() {
+    for runtime in ["engine", "cluster"] {
+        run_with("metadata", &[("RUNTIME", runtime)]);
+    }
+}
+
+#[test]
+fn an_application_neither_repeats_nor_retags_its_neighbour() {
+    for runtime in ["engine", "cluster"] {
+        run_with("neighbours", &[("RUNTIME", runtime)]);
+    }
+}
+
+#[test]
+fn the_dashboard_reads_only_a_kubeconfig_that_is_named() {
+    run("dashboard-kubeconfig");
+}
+
+#[test]
 fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
     run("checkpoints");
 }

@@ -6,7 +6,11 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use isopod_app::{Application, Commit, Loss};
-use isopod_app_service::{Error as Refusal, compare_inputs, consent, prevailing_source_id};
+use isopod_app_checkout::Provenance;
+use isopod_app_service::{
+    Error as Refusal, claimed_images, compare_inputs, consent, is_named_by_folder,
+    prevailing_source_id, pulled_images,
+};
 use isopod_client::api::apps::Source;
 use isopod_compose_executor::{exposure, load_source};
 use isopod_kube_client::{Client, Object, Query};
@@ -16,8 +20,10 @@ use isopod_transaction::review::{self, Mount, Present, Proposal};
 use super::data::{self, Mounts};
 use super::remains::Remains;
 use super::volumes::Deployed;
-use super::{History, Loaded, UpRequest, warn};
+use super::{History, Loaded, UpRequest, history, warn};
 use crate::confirm;
+use crate::engine::Engine;
+use crate::server::Connection;
 
 /// The review of an `up`. It is made before the build, again once the mounts are known, and a last
 /// time under the lock, since a colleague may have deployed meanwhile.
@@ -35,10 +41,11 @@ pub(crate) struct Review {
 impl Review {
     /// Compares a project with the record, and publishes its private ports on the loopback address.
     pub(super) async fn begin(
-        client: &Client,
+        connection: &Connection,
         request: &UpRequest,
         Loaded { project, source, .. }: &mut Loaded,
     ) -> Result<Self> {
+        let client = &connection.client;
         request.provenance.check_fetched(project, request.builds)?;
         let query = request.address.query(&project.name);
         let history = History::read(client, &query).await?;
@@ -55,8 +62,19 @@ impl Review {
             services: project.services.keys().chain(project.disabled.keys()).cloned().collect(),
             commit,
             ancestors: lineage.ancestors,
+            pulled_images: pulled_images(project),
+            // A push names its application, and the folder is named after that.
+            is_named_by_folder: !matches!(request.provenance, Provenance::Sent(..))
+                && is_named_by_folder(source),
             ..Proposal::default()
         };
+        let engine = Engine::of(&request.address)?;
+        if connection.node.is_some() && engine.is_there() {
+            proposal.claimed_images = claimed_images(&engine.client, project).await?;
+        }
+        if proposal.concerns_neighbours(&application) {
+            present.neighbours = neighbours(connection, &engine).await?;
+        }
         let old = running_source(client, &history).await?;
         let is_open = open_ports(&history.application, old.as_ref());
         exposure::make_private(project, source, is_open).iter().for_each(warn);
@@ -136,6 +154,22 @@ impl Review {
     fn settle(&mut self) -> Result<()> {
         self.add_losses(review::release(&self.application, &self.present, &self.proposal))
     }
+}
+
+/// Returns the records of the cluster's applications, and those on a node's engine. A user of one
+/// namespace sees none.
+async fn neighbours(connection: &Connection, engine: &Engine) -> Result<Vec<Application>> {
+    let is_forbidden = |error: &anyhow::Error| {
+        error.downcast_ref::<isopod_kube_client::Error>().is_some_and(|it| it.code() == 403)
+    };
+    let mut records = match history::all_records(&connection.client).await {
+        Err(error) if is_forbidden(&error) => return Ok(Vec::new()),
+        all => Vec::from_iter(all?.into_iter().flatten()),
+    };
+    if connection.node.is_some() && engine.is_there() {
+        records.extend(engine.client.apps().list_readable().await?.records);
+    }
+    Ok(records)
 }
 
 /// Returns the record by which a change is reviewed, and the data of an application that is down.

@@ -61,7 +61,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
 
     let (connection, mut loaded) = connect_and_load(request).await?;
     let client = &connection.client;
-    let mut review = Box::pin(Review::begin(client, request, &mut loaded)).await?;
+    let mut review = Box::pin(Review::begin(&connection, request, &mut loaded)).await?;
     let mut draft = Box::pin(build_and_convert(request, &connection, loaded)).await?;
 
     // These checks come before the first change to the project's data and claims.

@@ -97,7 +97,7 @@ impl Losses {
         own: &[ContainerSummary],
     ) -> Result<()> {
         for container in own {
-            let data = isopod_release::data_in_layer(engine, container).await?;
+            let data = isopod_app_service::data_in_layer(engine, container).await?;
             if !data.is_empty() {
                 self.add(
                     "data",

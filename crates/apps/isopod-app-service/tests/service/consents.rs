@@ -261,6 +261,7 @@ impl Server {
         let present = Present {
             inputs: old_inputs,
             unmounted: BTreeMap::new(),
+            neighbours: Vec::new(),
             foreign: foreign_writers(
                 up.application,
                 &new_sources(&inventory, &running, &planned),

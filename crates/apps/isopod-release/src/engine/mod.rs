@@ -12,14 +12,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use isopod_app::ServiceSummary;
-use isopod_client::api::optional;
+use isopod_app_service::data_in_layer;
 use isopod_client::{Client, ClientError};
 use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
 use isopod_compose_executor::{
     self as executor, Executor, Labeled, Model, containers, output_of, plan_up,
 };
-use isopod_docker_types::{ContainerSummary, FilesystemChange, change_kind};
-use isopod_transaction::review;
 
 pub(crate) use self::pause::end_abandoned_pause;
 pub(crate) use self::survey::{Survey, describes};
@@ -196,20 +194,6 @@ impl<'a> Engine<'a> {
         executor.supervision.skips_pre_start = goal.is_return;
         executor
     }
-}
-
-/// Returns the data that a container has outside any volume.
-pub async fn data_in_layer(
-    client: &Client,
-    container: &ContainerSummary,
-) -> Result<BTreeSet<PathBuf>> {
-    let path = format!("/containers/{}/changes", container.id);
-    let changes: Option<Vec<FilesystemChange>> = optional(client.get(&path).await)?.flatten();
-    let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
-    let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
-    // The mount point of a single file is in the container's layer too.
-    added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
-    Ok(review::data_among(&added))
 }
 
 /// Returns the entries of a release's record for the services in `replicas`.

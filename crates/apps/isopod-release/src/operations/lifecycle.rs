@@ -120,7 +120,7 @@ impl Worker<'_> {
 
         let mut losses = review::removal(&application, &removal);
         for container in all.iter().filter(|it| is_removed(it)) {
-            let data = crate::data_in_layer(self.engine.client, container).await?;
+            let data = isopod_app_service::data_in_layer(self.engine.client, container).await?;
             if !data.is_empty() {
                 losses.insert(review::unmounted_data((&container.name().to_owned(), &data)));
             }

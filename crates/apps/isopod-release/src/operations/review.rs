@@ -5,8 +5,9 @@ use std::path::Path;
 
 use isopod_app::{Application, Loss, Submission};
 use isopod_app_service::{
-    compare_inputs, consent, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
-    prevailing_source_id, private_sources, sources_of,
+    claimed_images, compare_inputs, consent, foreign_writers, idle_mounts, is_data_path,
+    is_named_by_folder, new_sources, predecessors, prevailing_source_id, private_sources,
+    pulled_images, sources_of,
 };
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project};
@@ -59,9 +60,14 @@ impl Worker<'_> {
         };
         sources.extend(running.iter().filter(is_passed_on).map(|old| old.source.clone()));
 
-        // The inventory has only the volumes of enabled services.
-        if let Some(source) = submission.source.as_ref().filter(|_| is_guarded) {
-            let names = load_source(source)?.disabled_volumes.into_values();
+        // The model has no builds, and the inventory only the volumes of enabled services. A developer's
+        // project need not load here.
+        let written = match submission.source.as_ref().map(load_source).transpose() {
+            Err(_) if !is_guarded => None,
+            loaded => loaded?,
+        };
+        if let Some(written) = written.as_ref().filter(|_| is_guarded) {
+            let names = written.disabled_volumes.values();
             sources.extend(names.map(|name| format!("the volume {name}")));
         }
 
@@ -71,10 +77,13 @@ impl Worker<'_> {
             self.foreign_writers(&new_sources(&submission.inventory, &running, &planned)).await?;
         let unmounted =
             if is_guarded { self.engine.unmounted_data(goal).await? } else { BTreeMap::new() };
-        let mut present = Present { inputs: old_inputs, foreign, mounts: running, unmounted };
+        let neighbours = Vec::new();
+        let mut present =
+            Present { inputs: old_inputs, foreign, mounts: running, unmounted, neighbours };
         for idle in idle_mounts(&application, &sources) {
             present.mounts.push(Mount { has_data: self.has_data(&idle.source).await?, ..idle });
         }
+        let written = written.as_ref().unwrap_or(&project);
         let proposal = Proposal {
             is_sent: submission.is_sent,
             services: goal.model.services.keys().cloned().collect(),
@@ -89,7 +98,15 @@ impl Worker<'_> {
             exposed_ports: exposure::exposed_ports(&project),
             private_sources: private_sources(&submission.inventory),
             installers: exposure::open_installers(&project)?,
+            pulled_images: pulled_images(written),
+            claimed_images: claimed_images(self.engine.client, written).await?,
+            // A push names its application, and the folder is named after that.
+            is_named_by_folder: submission.inventory.is_remote
+                && submission.source.as_ref().is_some_and(is_named_by_folder),
         };
+        if proposal.concerns_neighbours(&application) {
+            present.neighbours = self.engine.client.apps().list_readable().await?.records;
+        }
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)
     }
 

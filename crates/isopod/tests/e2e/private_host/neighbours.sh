@@ -1,0 +1,35 @@
+# shellcheck shell=bash
+# An application neither repeats nor changes its neighbour by accident.
+. "${BASH_SOURCE[0]%/*}/server.sh"
+up() { remote up "${place[@]}" --wait "$@"; }
+
+git init -q shop && cd shop || exit
+printf 'FROM demo\nCOPY page /\n' >Dockerfile
+echo production >page
+cat >compose.yaml <<'YAML'
+x-box: &box {image: "${IMAGE:-code}", stop_signal: SIGKILL, restart: always, command: sleep 9999}
+services:
+  web: {<<: *box, build: ., volumes: ["data:/data"]}
+  worker: *box
+volumes: {data: {}}
+YAML
+git add -A && git commit -qm first
+up --build
+up --build
+
+# A colleague's checkout has another name.
+git clone -q . ../shop-main && cd ../shop-main || exit
+IMAGE=other fails '--accept other-project:shop-main' up --build
+up --build -p shop
+
+# A second application gets no name of the first one's images.
+echo staging >page
+fails '--accept share:code' up --build -p staging
+is production isopod run --rm code cat /page
+IMAGE=staging up --build -p staging
+
+# Data outside any volume makes a backup incomplete.
+isopod backup --exclude 'image/*'
+remote compose -p shop exec -T web sh -c 'mkdir -p /app && touch /app/notes.sqlite3'
+fails 'layer/shop' isopod backup --exclude 'image/*'
+isopod backup --exclude 'image/*' --exclude layer/shop
