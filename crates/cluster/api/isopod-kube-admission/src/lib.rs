@@ -32,6 +32,7 @@ mod pods;
 mod quota;
 mod resize;
 mod scheduling;
+mod server_addons_restriction;
 mod service_account;
 mod topology;
 
@@ -45,6 +46,7 @@ pub use addons_restriction::restrict_addons;
 pub use chain::{Chain, PluginError};
 pub use pod_security::PodSecurityConfig;
 pub use quota::{charge_quota, quota_usage};
+pub use server_addons_restriction::restrict_server_addons;
 
 /// An object of the cluster, which need not be copied to be read.
 pub type Stored<'a> = Box<dyn Deref<Target = Value> + 'a>;

@@ -100,6 +100,10 @@ impl Admission {
             isopod_kube_admission::restrict_addons(&scope.request(operation, old), node, object)
                 .map_err(|refusal| refusal_error(call, object, refusal))?;
         }
+        if call.user.is_server_addons() {
+            isopod_kube_admission::restrict_server_addons(&scope.request(operation, old), object)
+                .map_err(|refusal| refusal_error(call, object, refusal))?;
+        }
         self.limit_events(call, operation, object)?;
 
         if self.chain.runs("ValidatingAdmissionPolicy") {

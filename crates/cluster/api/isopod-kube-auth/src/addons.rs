@@ -33,6 +33,11 @@ impl User {
         let is_member = self.groups.iter().any(|group| group == GROUP);
         is_member.then(|| self.name.strip_prefix("system:isopod-network:").unwrap_or_default())
     }
+
+    /// Returns whether these are the add-ons of a server, which write the built-in objects.
+    pub fn is_server_addons(&self) -> bool {
+        self.name == "system:isopod-addons"
+    }
 }
 
 /// Returns whether a node serves Ingresses. All do, until some node has [`INGRESS_LABEL`] as `true`.

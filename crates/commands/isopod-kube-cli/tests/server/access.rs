@@ -100,6 +100,11 @@ fn a_node_reaches_only_its_own_objects() -> Result<()> {
 }
 
 #[test]
+fn a_servers_addons_write_only_the_built_in_objects() -> Result<()> {
+    run_script(include_str!("server_addons.txt"))
+}
+
+#[test]
 fn cel_rules_policies_and_conditions_are_enforced() -> Result<()> {
     run_script(include_str!("cel.txt"))
 }

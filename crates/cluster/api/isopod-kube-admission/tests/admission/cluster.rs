@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use isopod_kube_admission::{
     Chain, Context, Operation, PodSecurityConfig, Refusal, Request, Stored, charge_quota,
-    restrict_addons,
+    restrict_addons, restrict_server_addons,
 };
 use isopod_kube_kinds::Resource;
 use isopod_kube_schema::{Object, normalize};
@@ -162,6 +162,9 @@ impl Cluster {
         self.chain.validate(&request, object)?;
         if let Some(node) = self.user.strip_prefix("system:isopod-network:") {
             restrict_addons(&request, node, object)?;
+        }
+        if self.user == "system:isopod-addons" {
+            restrict_server_addons(&request, object)?;
         }
 
         let mut quotas = Vec::new();

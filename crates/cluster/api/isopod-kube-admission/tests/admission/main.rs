@@ -34,6 +34,11 @@ fn a_node_and_its_addons_write_only_for_that_node() {
 }
 
 #[test]
+fn a_servers_addons_write_only_the_built_in_objects() {
+    run(include_str!("../../../../../commands/isopod-kube-cli/tests/server/server_addons.txt"));
+}
+
+#[test]
 fn each_plugin_refuses_and_admits_by_its_rules() {
     run(include_str!("defaults.txt"));
 }
