@@ -242,6 +242,7 @@ impl Session {
             config,
             providers,
             provisioners: &InterruptibleProvisioners(&INTERRUPTED),
+            shows_sensitive: self.flags.on("show-sensitive"),
             progress: &progress,
             workspace: &self.workspace,
             parallelism: parallelism.min(256),

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use isopod_command::Parsed;
+use isopod_command::output::sanitize;
 use isopod_infra_engine::{Event, Operation};
 use isopod_infra_language::Diagnostic;
 use isopod_infra_model::{Address, Diagnostics, ObjectId};
@@ -186,19 +187,18 @@ impl Ui {
         let body = if diagnostic.is_warning && self.compact_warnings {
             String::new()
         } else {
-            diagnostic.body(self.width)
+            printable(&diagnostic.body(self.width))
         };
+        let summary = printable(&diagnostic.summary);
         let text = if self.color {
-            let lines: String = format!(
-                "\x1b[1;{colour}m{label}:\x1b[0;1m {}\x1b[0m\n\n{body}",
-                diagnostic.summary
-            )
-            .lines()
-            .map(|line| format!("\x1b[{colour}m│\x1b[0m {line}\n"))
-            .collect();
+            let lines: String =
+                format!("\x1b[1;{colour}m{label}:\x1b[0;1m {summary}\x1b[0m\n\n{body}")
+                    .lines()
+                    .map(|line| format!("\x1b[{colour}m│\x1b[0m {line}\n"))
+                    .collect();
             format!("\x1b[{colour}m╷\x1b[0m\n{lines}\x1b[{colour}m╵\x1b[0m\n")
         } else {
-            format!("\n{label}: {}\n\n{body}", diagnostic.summary)
+            format!("\n{label}: {summary}\n\n{body}")
         };
         if diagnostic.is_warning {
             to_stdout(&text);
@@ -209,7 +209,8 @@ impl Ui {
 
     /// Prints a warning where it does not mix with data.
     pub(crate) fn warn_on_stderr(&self, warning: &Diagnostic) {
-        to_stderr(&format!("\nWarning: {}\n\n{}\n", warning.summary, warning.body(self.width)));
+        let text = format!("\nWarning: {}\n\n{}\n", warning.summary, warning.body(self.width));
+        to_stderr(&printable(&text));
     }
 
     /// Prints the warnings, and fails if there are errors.
@@ -430,4 +431,9 @@ pub(crate) fn resource_json(address: &Address) -> Json {
         "addr": address.to_string(), "module": address.module.to_string(), "resource": format!("{resource}{}", address.key), "implied_provider": resource.kind.split('_').next(),
         "resource_type": resource.kind, "resource_name": resource.name, "resource_key": address.key,
     })
+}
+
+/// Replaces the control characters with which a module or a server could drive the terminal.
+fn printable(text: &str) -> String {
+    sanitize(&text.replace("\r\n", "\n"))
 }

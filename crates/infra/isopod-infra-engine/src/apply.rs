@@ -327,7 +327,8 @@ impl Walk<'_> {
                 self.decode_provisioner(provisioner, &Bindings(outer, &names))?;
 
             // A command's output could repeat a sensitive argument.
-            let hidden = config.deep_marks() != Marks::NONE;
+            let shown = if self.context.shows_sensitive { Marks::SENSITIVE } else { Marks::NONE };
+            let hidden = config.deep_marks().without(shown) != Marks::NONE;
             (self.context.progress)(id, Event::Provisioning(kind));
             if hidden {
                 (self.context.progress)(

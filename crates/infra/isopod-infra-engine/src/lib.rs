@@ -63,6 +63,8 @@ pub struct Context<'a> {
     pub providers: &'a dyn Providers,
     /// Runs provisioners.
     pub provisioners: &'a dyn Provisioners,
+    /// Whether a provisioner's output is shown although its arguments are sensitive.
+    pub shows_sensitive: bool,
     /// Receives progress.
     pub progress: &'a (dyn Fn(&ObjectId, Event<'_>) + Sync),
     /// The name of the workspace.

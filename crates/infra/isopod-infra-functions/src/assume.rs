@@ -59,6 +59,10 @@ fn not_null(call: &Call<'_>) -> Outcome {
 }
 
 fn prefix(call: &Call<'_>) -> Outcome {
+    if !call.args[1].is_known() {
+        let marks = call.args[0].marks() | call.args[1].marks();
+        return Ok(Value::unknown(Type::String).marked(marks));
+    }
     let wanted = call.text(1);
     let is_possible = match call.args[0].bare() {
         Value::String(text) => text.starts_with(wanted),

@@ -21,10 +21,12 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// The credentials that a request carries.
 #[derive(Clone, Copy)]
-pub(crate) enum Auth {
+pub(crate) enum Auth<'a> {
     None,
     /// The registry token of the URL's host.
     Token,
+    /// The registry token of this host.
+    TokenOf(&'a str),
     /// The login in the URL, or else that of `.netrc`.
     Netrc,
 }
@@ -76,18 +78,21 @@ impl<'a> Network<'a> {
         Ok(token)
     }
 
-    fn request(&self, url: &Url, auth: Auth) -> Result<Request, InstallError> {
+    fn request(&self, url: &Url, auth: Auth<'_>) -> Result<Request, InstallError> {
         let (plain, login) = isopod_http::Url::parse_with_login(url.as_str())?;
         let request = Request::to(isopod_http::Method::GET, plain);
+        let token = match auth {
+            Auth::Token if login.is_none() => self.token(url.authority())?,
+            Auth::TokenOf(host) if login.is_none() => self.token(host)?,
+            _ => None,
+        };
+        if let Some(token) = token {
+            return Ok(request.header("authorization", &format!("Bearer {token}"))?);
+        }
+
         let login = match auth {
-            Auth::Token if login.is_none() => match self.token(url.authority())? {
-                Some(token) => {
-                    return Ok(request.header("authorization", &format!("Bearer {token}"))?);
-                }
-                None => None,
-            },
             Auth::Netrc => login.or_else(|| netrc_login(url.host_str()?, url.authority())),
-            Auth::Token | Auth::None => login,
+            Auth::None | Auth::Token | Auth::TokenOf(_) => login,
         };
         Ok(match login {
             Some((user, password)) => request.basic_auth(&user, &password),
@@ -99,7 +104,7 @@ impl<'a> Network<'a> {
     fn get_with_retries<T>(
         &self,
         url: &Url,
-        auth: Auth,
+        auth: Auth<'_>,
         retries: u32,
         read: impl Fn(Response) -> Result<T, InstallError>,
     ) -> Result<T, InstallError> {
@@ -121,7 +126,7 @@ impl<'a> Network<'a> {
     pub(crate) fn get<T>(
         &self,
         url: &Url,
-        auth: Auth,
+        auth: Auth<'_>,
         read: impl Fn(Response) -> Result<T, InstallError>,
     ) -> Result<T, InstallError> {
         self.get_with_retries(url, auth, self.config.registry_retries(), read)
@@ -145,7 +150,11 @@ impl<'a> Network<'a> {
         })
     }
 
-    pub(crate) fn download(&self, url: &Url, auth: Auth) -> Result<NamedTempFile, InstallError> {
+    pub(crate) fn download(
+        &self,
+        url: &Url,
+        auth: Auth<'_>,
+    ) -> Result<NamedTempFile, InstallError> {
         self.get_with_retries(url, auth, self.config.download_retries(), |response| {
             let mut response = response.error_for_status()?;
             let mut file = NamedTempFile::new()?;

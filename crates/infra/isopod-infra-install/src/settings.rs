@@ -39,7 +39,11 @@ pub(crate) struct Method {
 
 pub(crate) enum Origin {
     Directory(PathBuf),
-    NetworkMirror(String),
+    NetworkMirror {
+        url: String,
+        /// Whether the lock file gets the checksums that the mirror lists for other platforms.
+        trusts_all_hashes: bool,
+    },
     Registry,
 }
 
@@ -183,8 +187,9 @@ impl CliConfig {
 
     /// Makes a network mirror, or else each provider's own registry, the only source of providers.
     pub fn use_only_network(&mut self, mirror: Option<&str>) {
-        let origin = mirror.map_or(Origin::Registry, |url| {
-            Origin::NetworkMirror(url.trim_end_matches('/').into())
+        let origin = mirror.map_or(Origin::Registry, |url| Origin::NetworkMirror {
+            url: url.trim_end_matches('/').into(),
+            trusts_all_hashes: false,
         });
         self.methods = vec![Method::new(origin)];
     }
@@ -272,9 +277,10 @@ impl CliConfig {
                     ("filesystem_mirror", Some(path), _) => {
                         Origin::Directory(expand_variables(path).into())
                     }
-                    ("network_mirror", _, Some(url)) => {
-                        Origin::NetworkMirror(url.trim_end_matches('/').into())
-                    }
+                    ("network_mirror", _, Some(url)) => Origin::NetworkMirror {
+                        url: url.trim_end_matches('/').into(),
+                        trusts_all_hashes: block.text("trust_all_hashes") == Some("true"),
+                    },
                     _ => {
                         return Err(InstallError::UnsupportedMethod(kind.to_string()));
                     }

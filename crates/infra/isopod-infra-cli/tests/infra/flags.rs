@@ -41,6 +41,23 @@ fn sensitive_values_are_shown_only_on_request() {
 }
 
 #[test]
+fn a_provisioners_output_is_shown_on_request_unless_it_is_ephemeral() {
+    for (mark, flag, is_shown) in [
+        ("sensitive", "", false),
+        ("sensitive", "-show-sensitive", true),
+        ("ephemeral", "-show-sensitive", false),
+    ] {
+        let project = Project::with(&format!(
+            "variable \"word\" {{\ndefault = \"needle\"\n{mark} = true\n}}\n\
+             resource \"terraform_data\" \"a\" {{\n\
+             provisioner \"local-exec\" {{ command = \"echo ${{var.word}}\" }}\n}}\n"
+        ));
+        let output = project.ok(&format!("apply -auto-approve {flag}"));
+        assert_eq!(output.contains("(local-exec): needle"), is_shown, "{mark} {flag}");
+    }
+}
+
+#[test]
 fn show_prints_the_configuration() {
     let project = Project::with(PAIR);
     let config: Json = serde_json::from_str(&project.ok("show -json -config")).unwrap();

@@ -189,6 +189,55 @@ fn a_network_mirror_fills_the_plugin_cache() {
 }
 
 #[test]
+fn only_a_trusted_mirror_gives_the_checksums_of_other_platforms() {
+    let site = Site::new();
+    let package = archive("terraform-provider-demo", "x");
+    let own = json!({"url": "demo.zip", "hashes": [format!("zh:{}", sha256(&package))]});
+    let other = json!({"url": "other.zip", "hashes": ["h1:other"]});
+    let archives = json!({"archives": {isopod_infra_install::platform(): own, "plan9_arm": other}});
+    site.put("/example.test/acme/demo/index.json", r#"{"versions": {"1.1.0": {}}}"#);
+    site.put("/example.test/acme/demo/1.1.0.json", archives.to_string());
+    site.put("/example.test/acme/demo/demo.zip", package);
+
+    for is_trusted in [false, true] {
+        let project = Project::with(REQUIRES);
+        let mirror = format!("url = \"{}/\"\ntrust_all_hashes = {is_trusted}", site.url);
+        project.write(
+            "cli.tfrc",
+            format!("provider_installation {{\nnetwork_mirror {{\n{mirror}\n}}\n}}\n"),
+        );
+        project.ok("init");
+        assert_eq!(project.read(".terraform.lock.hcl").contains("h1:other"), is_trusted);
+    }
+}
+
+#[test]
+fn a_registrys_own_archive_gets_the_token_only_on_request() {
+    for (needs_token, expected) in [(true, "Bearer secret"), (false, "")] {
+        let storage = serve_requests(move |request| {
+            let is_expected =
+                request.target == "/blob" && request.header("authorization") == expected;
+            if is_expected { (200, archive("sub/main.tf", "")) } else { (401, Vec::new()) }
+        });
+        let site = Site::new();
+        let location =
+            json!({"location": format!("{storage}/blob"), "use_registry_credentials": needs_token});
+        site.put(
+            "/m/acme/net/any/versions",
+            r#"{"modules": [{"versions": [{"version": "1.0.0"}]}]}"#,
+        );
+        site.put("/m/acme/net/any/1.0.0/download", location.to_string());
+
+        let project =
+            site.project("module \"m\" { source = \"example.test/acme/net/any//sub\" }\n");
+        let credentials = "credentials \"example.test\" { token = \"secret\" }\n";
+        project.write("cli.tfrc", project.read("cli.tfrc") + credentials);
+        project.ok("init");
+        project.ok("validate");
+    }
+}
+
+#[test]
 fn modules_come_from_registries_archives_and_git() {
     let site = Site::new();
     site.put("/m/acme/net/any/versions", r#"{"modules": [{"versions": [{"version": "1.0.0"}, {"version": "1.1.0"}, {"version": "2.0.0"}]}]}"#);

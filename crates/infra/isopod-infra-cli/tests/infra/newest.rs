@@ -152,6 +152,7 @@ fn expressions_are_known_as_early_as_in_opentofu() {
         ("assumenotnull(local.later) != null", "true", true),
         ("assumeequal(local.later, \"a-b\")", "\"a-b\"", true),
         ("assumestringprefix(assumenotnull(local.later), \"a-\") == \"\"", "false", true),
+        ("assumestringprefix(\"a-b-c\", local.later)", "\"a-b-c\"", false),
         ("assumestringprefix(null, \"a\")", "null", true),
         ("length(assumelistlengthmin(split(\"-\", local.later), 1)) > 0", "true", true),
         ("length(assumelistlength(split(\"-\", local.later), 2, 2))", "2", true),
@@ -182,6 +183,15 @@ fn expressions_are_known_as_early_as_in_opentofu() {
         project.ok("plan -out=plan");
         project.fails("apply plan", "Invalid function argument");
     }
+}
+
+#[test]
+fn a_diagnostic_holds_no_control_characters() {
+    let project = Project::with(
+        "variable \"a\" {\ndefault = 1\nvalidation {\ncondition = var.a == 2\n\
+         error_message = \"one\\u001b[2Jtwo\\r\\nthree\"\n}\n}\n",
+    );
+    project.fails("plan", "one?[2Jtwo");
 }
 
 #[test]

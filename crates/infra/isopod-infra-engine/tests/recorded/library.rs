@@ -172,6 +172,7 @@ impl World {
             config,
             providers: self,
             provisioners: self,
+            shows_sensitive: false,
             progress,
             workspace: "default",
             parallelism: 4,

@@ -54,6 +54,7 @@ impl Scripted {
             config: &config,
             providers: self,
             provisioners: &BuiltinProvisioners,
+            shows_sensitive: false,
             progress: &|_, _| {},
             workspace: "default",
             parallelism: 1,

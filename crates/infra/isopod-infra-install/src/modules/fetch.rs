@@ -15,9 +15,17 @@ const MAX_REDIRECTIONS: usize = 10;
 const ARCHIVE_SUFFIXES: [&str; 7] =
     [".zip", ".tar.gz", ".tgz", ".tar.xz", ".txz", ".tar.bz2", ".tbz2"];
 
+/// The place of a module's package.
+pub(super) enum Location {
+    /// An address in the syntax of a module's `source`.
+    Source(String),
+    /// An archive that a registry serves itself, whatever its name.
+    Archive { url: Url, needs_token: bool },
+}
+
 impl ModuleInstaller<'_> {
     /// Asks a server where a module really is.
-    pub(super) fn redirection(&self, url: &Url, auth: Auth) -> Result<String, InstallError> {
+    pub(super) fn redirection(&self, url: &Url, auth: Auth<'_>) -> Result<Location, InstallError> {
         let (header, body) = self.network.get(url, auth, |response| {
             let response = response.error_for_status()?;
             Ok((response.header("x-terraform-get").map(str::to_owned), response.bytes(1 << 20)?))
@@ -28,6 +36,15 @@ impl ModuleInstaller<'_> {
                 "the address is not an archive, and the server named no other in \
              X-Terraform-Get",
             ))?;
+
+        if let Some(needs_token) = body["use_registry_credentials"].as_bool() {
+            let archive = url.join(&location)?;
+            if needs_token && url.scheme() == "https" && archive.scheme() != "https" {
+                return Err(InstallError::Source("the registry asks for its token without HTTPS"));
+            }
+            return Ok(Location::Archive { url: archive, needs_token });
+        }
+
         let location = if ["/", "./", "../"].iter().any(|prefix| location.starts_with(prefix)) {
             url.join(&location)?.into()
         } else {
@@ -36,7 +53,24 @@ impl ModuleInstaller<'_> {
         if location.starts_with("file:") {
             Err(InstallError::Source("a server cannot redirect to a local directory"))
         } else {
-            Ok(location)
+            Ok(Location::Source(location))
+        }
+    }
+
+    /// Fetches the package that a registry has named, and returns the module's directory within it.
+    pub(super) fn fetch_from_registry(
+        &self,
+        host: &str,
+        location: Location,
+        target: &Path,
+    ) -> Result<String, InstallError> {
+        match location {
+            Location::Source(source) => self.fetch(&source, target, 0),
+            Location::Archive { url, needs_token } => {
+                let auth = if needs_token { Auth::TokenOf(host) } else { Auth::None };
+                unpack(self.network.download(&url, auth)?.path(), target)?;
+                Ok(String::new())
+            }
         }
     }
 
@@ -90,10 +124,12 @@ impl ModuleInstaller<'_> {
             }
             ("" | "http" | "https", "http" | "https") if depth < MAX_REDIRECTIONS => {
                 url.query_pairs_mut().append_pair("terraform-get", "1");
-                return Ok(join_path(
-                    &self.fetch(&self.redirection(&url, Auth::Netrc)?, target, depth + 1)?,
-                    &directory,
-                ));
+                let Location::Source(next) = self.redirection(&url, Auth::Netrc)? else {
+                    return Err(InstallError::Source(
+                        "only a registry may set use_registry_credentials",
+                    ));
+                };
+                return Ok(join_path(&self.fetch(&next, target, depth + 1)?, &directory));
             }
             (method, scheme) => {
                 return Err(InstallError::UnsupportedSource(

@@ -286,7 +286,9 @@ impl<'a> ModuleInstaller<'a> {
         target: &Path,
     ) -> Result<(String, String), InstallError> {
         let source = normalized(source);
-        let ((mut package, directory), mut version) = (split_directory(&source), String::new());
+        let (package, directory) = split_directory(&source);
+        let mut version = String::new();
+        let mut from_registry = None;
         if let Some((host, path)) = registry_address(&package) {
             let listing = self.network.json(&self.network.service(
                 &host,
@@ -303,14 +305,9 @@ impl<'a> ModuleInstaller<'a> {
                 .max()
                 .ok_or(InstallError::Source("no version matches the constraint"))?
                 .to_string();
-            package = self.redirection(
-                &self.network.service(
-                    &host,
-                    "modules.v1",
-                    &format!("{path}/{version}/download"),
-                )?,
-                Auth::Token,
-            )?;
+            let url =
+                self.network.service(&host, "modules.v1", &format!("{path}/{version}/download"))?;
+            from_registry = Some((host, self.redirection(&url, Auth::Token)?));
         } else if constraints.is_some() {
             return Err(InstallError::Source("a version applies only to modules from a registry"));
         }
@@ -318,7 +315,11 @@ impl<'a> ModuleInstaller<'a> {
             &format!("Downloading {} {version} for {name}...", redacted(&source))
                 .replace("  ", " "),
         );
-        let inner = join_path(&self.fetch(&package, target, 0)?, &directory);
+        let named = match from_registry {
+            Some((host, location)) => self.fetch_from_registry(&host, location, target)?,
+            None => self.fetch(&package, target, 0)?,
+        };
+        let inner = join_path(&named, &directory);
         if inner.starts_with("..") {
             return Err(InstallError::Source("the subdirectory leads out of the package"));
         }

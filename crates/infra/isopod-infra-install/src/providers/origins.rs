@@ -101,9 +101,9 @@ impl ProviderInstaller<'_> {
                             })
                             .collect()
                     }
-                    Origin::NetworkMirror(base) => self.network.json(&Url::parse(&format!(
-                        "{base}/{host}/{namespace}/{name}/index.json"
-                    ))?)?["versions"]
+                    Origin::NetworkMirror { url: base, .. } => self.network.json(&Url::parse(
+                        &format!("{base}/{host}/{namespace}/{name}/index.json"),
+                    )?)?["versions"]
                         .as_object()
                         .into_iter()
                         .flatten()
@@ -157,15 +157,15 @@ impl ProviderInstaller<'_> {
                 )?;
                 Ok(Download { archive, hashes: BTreeSet::new(), trust: "unauthenticated".into() })
             }
-            Origin::NetworkMirror(base) => {
+            Origin::NetworkMirror { url: base, trusts_all_hashes } => {
                 let url = Url::parse(&format!("{base}/{host}/{namespace}/{name}/{version}.json"))?;
-                let package = self.network.json(&url)?["archives"][platform].clone();
-                let hashes: BTreeSet<String> = package["hashes"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|hash| hash.as_str().map(Into::into))
-                    .collect();
+                let archives = &self.network.json(&url)?["archives"];
+                let package = &archives[platform];
+                let mut hashes = BTreeSet::from_iter(listed_hashes(package));
+                if *trusts_all_hashes && !hashes.is_empty() {
+                    let packages = archives.as_object().into_iter().flat_map(|all| all.values());
+                    hashes.extend(packages.flat_map(listed_hashes));
+                }
                 let trust =
                     if hashes.is_empty() { "unauthenticated" } else { "verified checksum" }.into();
                 Ok(Download {
@@ -255,4 +255,10 @@ impl ProviderInstaller<'_> {
         }
         Err(failure)
     }
+}
+
+/// Returns the checksums that a network mirror lists for one platform's package.
+fn listed_hashes(package: &Json) -> impl Iterator<Item = String> {
+    let hashes = package["hashes"].as_array().into_iter().flatten();
+    hashes.filter_map(|hash| hash.as_str().map(Into::into))
 }
