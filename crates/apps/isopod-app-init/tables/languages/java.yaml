@@ -6,6 +6,11 @@
 - {file: 'pom\.xml', match: '<packaging>war<', mark: is_war}
 - {file: 'pom\.xml', match: 'jakarta\.(?:servlet|platform)', mark: jakarta}
 - {if: and .is_war (not .jakarta), set: {minimum: '8'}}
+# Maven's `source` limits only the syntax, so the code may call a later JDK's methods.
+- if: eq .minimum "6" "7" "8"
+  source: '.*\.java'
+  match: '\.isBlank\(\)|\b(?:List|Map|Path|Set)\.of\(|\bFiles\.(?:read|write)String\(|import java\.net\.http\.'
+  replace: {minimum: '11'}
 # Only the long-term releases have maintained images.
 - {if: .minimum, text: '>={{.minimum}}', choose: {version: ['8', '11', '17', '21', '25']}}
 - {set: {version: '21'}, add: {ignored: target build .gradle}}

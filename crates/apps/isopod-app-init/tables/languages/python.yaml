@@ -87,6 +87,13 @@
 - {if: .django, file: '(?:.*/)?settings(?:/\w+)?\.py', match: '(?m)^[^#\n]*django\.contrib\.staticfiles', mark: static_files}
 - {uses: whitenoise, mark: has_whitenoise}
 - {if: and .django (not .has_whitenoise), add: {tools: whitenoise}}
+# The author may install production's driver by hand. Django 2 cannot use psycopg2 2.9.
+- {file: *pins, match: '(?im)^django[=~]=[12]\.', set: {driver_range: <2.9}}
+- if: and .django (not (or .postgres .mysql .own_dockerfile))
+  source: '(?:.*/)?settings(?:/(?:base|common|prod|production))?\.py'
+  match: '(?m)^[^#\n]*django\.db\.backends\.postgresql'
+  mark: postgres
+  add: {tools: "'psycopg2-binary{{.driver_range}}'"}
 - {if: and .django (not .postgres) (not .mysql), mark: sqlite, volumes: {data: /data}}
 - if: and .django (not .own_dockerfile)
   file: '(?:.*/)?settings(?:/\w+)?\.py'

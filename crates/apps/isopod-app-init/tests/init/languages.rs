@@ -739,6 +739,19 @@ fn settings_of_another_time_or_host_are_honoured() {
 }
 
 #[test]
+fn the_source_shows_what_the_manifest_leaves_out() {
+    let settings = ("shop/settings.py", "A = {'ENGINE': 'django.db.backends.postgresql'}");
+    for (pin, driver) in [("Django==2.2", "'psycopg2-binary<2.9'"), ("Django", "'psycopg2-binary'")]
+    {
+        let files = [DJANGO, &[("requirements.txt", pin), settings]].concat();
+        check(&files, "postgres release web", &[driver]);
+    }
+    let pom = ("pom.xml", "<packaging>war</packaging><source>1.8</source>");
+    check(&[pom, ("src/main/java/A.java", "name.isBlank()")], "web", &["temurin-11 "]);
+    check(&[pom, ("src/main/java/A.java", "Strings.isBlank(name)")], "web", &["temurin-8 "]);
+}
+
+#[test]
 fn only_a_committed_database_seeds_production() {
     let directory = Directory::with(&[
         ("requirements.txt", "flask"),
