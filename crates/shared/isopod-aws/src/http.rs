@@ -136,6 +136,16 @@ impl Http {
             request = request.body(body.to_vec());
         }
 
+        // A proxy or a cache that hiccups may answer with nothing. That would pass for a state or a
+        // lock that does not exist, so it counts only the second time.
+        let answer = self.send_with_retries(&request)?;
+        if method == "GET" && answer.status == 200 && answer.body.is_empty() {
+            return self.send_with_retries(&request);
+        }
+        Ok(answer)
+    }
+
+    fn send_with_retries(&self, request: &Request) -> Result<Answer, Failure> {
         let mut retries = Retries::new(&RetryPolicy {
             attempts: self.retries.saturating_add(1),
             first_wait: self.min_wait,
