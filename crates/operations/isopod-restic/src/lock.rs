@@ -4,7 +4,7 @@
 //! again. Every change to a repository goes through a lock's [`Guard`].
 
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -33,7 +33,8 @@ const TRUSTED_SECONDS: i64 = 20 * 60;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The time for a rival's lock to show in a listing.
 const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 200 });
-/// The number of listings after which a search for conflicts gives up, if locks keep vanishing.
+/// The number of listings after which a search for conflicts gives up, if locks keep vanishing
+/// or our own does not show.
 const MAX_LISTINGS: u32 = 100;
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -231,12 +232,11 @@ impl Holder {
 
     /// Fails if a live lock conflicts with this one. Stale locks are removed.
     fn refuse_conflicts(&self) -> Result<()> {
-        let store = &self.files.store;
         let own = Record::own(Timestamp::now(), self.access);
         let own_path = lock(&self.path).clone();
 
         'listing: for _ in 0..MAX_LISTINGS {
-            let files = store.list("locks").map_err(self.files.error("list", "locks"))?;
+            let files = self.list_including(&own_path)?;
             // restic ignores an empty file too, which an interrupted upload can leave.
             let is_other = |(path, size): &(String, u64)| {
                 *path != own_path && *size > 0 && id_of(path).is_some()
@@ -258,6 +258,19 @@ impl Holder {
             return Ok(());
         }
         Err(Error::Locked("processes whose locks keep changing".into()))
+    }
+
+    /// Lists the locks. A listing that lacks our own, once that is written, may lack a rival's too.
+    fn list_including(&self, own_path: &str) -> Result<Vec<(String, u64)>> {
+        let failed = || self.files.error("list", "locks");
+        for _ in 0..MAX_LISTINGS {
+            let files = self.files.store.list("locks").map_err(failed())?;
+            if own_path.is_empty() || files.iter().any(|(path, _)| path == own_path) {
+                return Ok(files);
+            }
+            std::thread::sleep(SETTLE_TIME);
+        }
+        Err(failed()(io::Error::other("the storage does not list the lock that was just written")))
     }
 
     fn read(&self, path: &str) -> Result<Option<Record>> {

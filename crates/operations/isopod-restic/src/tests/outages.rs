@@ -132,6 +132,16 @@ fn maintenance_during_an_outage_loses_nothing() -> Result<()> {
 }
 
 #[test]
+fn a_listing_without_locks_lets_no_prune_run_beside_a_backup() -> Result<()> {
+    let fixture = Fixture::new();
+    let _backup = fixture.repository.lock(Access::Shared)?;
+    let prune = fixture.during(Outage::Unlisted, "locks/")?.lock(Access::Exclusive);
+    assert!(matches!(prune, Err(Error::Storage { .. })));
+    assert_eq!(fixture.repository.files.store.list("locks").expect("a listing").len(), 1);
+    Ok(())
+}
+
+#[test]
 fn a_repair_does_not_delete_a_pack_that_it_has_not_read() -> Result<()> {
     let fixture = Fixture::new();
     fixture.write("source/file", noise(1, 5000));
