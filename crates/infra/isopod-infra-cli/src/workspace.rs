@@ -56,8 +56,9 @@ pub(crate) fn select(mut session: Session, create: bool) -> Outcome {
         );
     }
     let exists = names(&session, &root)?.contains(name);
+    let already_exists = || fail(format!("Workspace \"{name}\" already exists"), "");
     if exists && create {
-        return fail(format!("Workspace \"{name}\" already exists"), "");
+        return already_exists();
     }
     if !exists && !create && !session.flags.on("or-create") {
         return fail(
@@ -72,8 +73,12 @@ pub(crate) fn select(mut session: Session, create: bool) -> Outcome {
             .option("state")
             .map(|path| State::parse(&read_source(path)?.text))
             .transpose()?;
-        let empty = session.lock_and_load(&mut store, "workspace")?;
-        let mut state = seed.unwrap_or(empty);
+        let stored = session.lock_and_load(&mut store, "workspace")?;
+        // The listing may have missed it, or another run has created it since.
+        if (create || seed.is_some()) && !stored.lineage.is_empty() {
+            return already_exists();
+        }
+        let mut state = seed.unwrap_or(stored);
         store.save(&mut state)?;
     }
     let written = std::fs::create_dir_all(&session.data_directory)

@@ -448,6 +448,21 @@ fn a_policy_that_denies_listing_leaves_the_default_workspace() {
 }
 
 #[test]
+fn a_new_workspace_replaces_none_that_is_not_listed() {
+    let Some(cloud) = Cloud::start() else { return };
+    cloud.services.lock().unwrap().denies_listing = true;
+    let project = cloud.project("");
+    for arguments in ["init", "workspace new prod", "apply -auto-approve"] {
+        cloud.ok(&project, arguments);
+    }
+
+    project.write("other.tfstate", r#"{"version": 4, "serial": 1, "lineage": "other"}"#);
+    let output = cloud.run(&project, "workspace new -state=other.tfstate prod", &KEYS);
+    assert!(output.stderr.contains("already exists"), "{}", output.stderr);
+    assert_eq!(cloud.ok(&project, "state list"), "terraform_data.a\n");
+}
+
+#[test]
 fn configured_endpoints_can_be_ignored() {
     let Some(cloud) = Cloud::start() else { return };
     let ignoring = [KEYS[0], KEYS[1], ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")];
