@@ -11,6 +11,8 @@ use crate::push::manifest_of;
 use crate::{client, layer, noise, pull, quick, reference};
 use isopod_testkit::Registry;
 
+const TAGS: [&str; 3] = ["1", "2", "3"];
+
 async fn push_and_pull(test: &str, seeds: Range<u64>) {
     let Some(registry) = Registry::open(test) else { return };
     let mut failure_count = 0;
@@ -46,12 +48,31 @@ async fn push_and_pull(test: &str, seeds: Range<u64>) {
             }
         }
         let manifest = manifest_of(&blobs[0], &blobs[1..]);
-        repository.push_manifest(&name, media_type::MANIFEST, manifest.clone()).await.unwrap();
+        for tag in TAGS {
+            let name = reference(&format!("{}/app{seed}:{tag}", link.address()));
+            repository.push_manifest(&name, media_type::MANIFEST, manifest.clone()).await.unwrap();
+        }
 
-        assert_eq!(repository.tags().await.unwrap(), ["1"], "seed {seed}");
+        let mut tags = repository.tags().await.unwrap();
+        tags.sort();
+        assert_eq!(tags, TAGS, "seed {seed}");
         assert_eq!(repository.manifest(&name).await.unwrap().bytes, manifest, "seed {seed}");
         for (blob, content) in blobs.iter().zip(&contents) {
             assert!(pull(&repository, blob).await.unwrap() == *content, "seed {seed}");
+        }
+
+        // Now a request may fail. Only a listing without entries cannot be told from the truth.
+        link.draw_empty_answers();
+        if let Ok(tags) = repository.tags().await {
+            assert!([0, TAGS.len()].contains(&tags.len()), "seed {seed}: {tags:?}");
+        }
+        if let Ok(fetched) = repository.manifest(&name).await {
+            assert_eq!(fetched.bytes, manifest, "seed {seed}");
+        }
+        for (blob, content) in blobs.iter().zip(&contents) {
+            if let Ok(pulled) = pull(&repository, blob).await {
+                assert!(pulled == *content, "seed {seed}");
+            }
         }
         failure_count += link.failure_count();
     }

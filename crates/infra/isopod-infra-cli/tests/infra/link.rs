@@ -20,8 +20,8 @@ resource "terraform_data" "a" {
 
 type StartLink = fn(SocketAddr, u64) -> io::Result<FaultyLink>;
 
-/// Applies twice for each seed. A lost write would create an instance again, and a lock that stays
-/// would fail the next command.
+/// Applies twice for each seed. A lost write, or an empty answer that passes for the state, would
+/// create an instance again. A lock that stays would fail the next command.
 ///
 /// The link replaces the first address in the server's settings and variables. `{seed}` in a
 /// variable gives each seed a state of its own.
@@ -32,28 +32,39 @@ fn run(server: Option<Server>, start: StartLink, seeds: Range<u64>) {
 
     for_seeds(seeds, |seed| {
         let link = start(address.parse().unwrap(), seed).unwrap();
+        link.draw_empty_answers();
         let adapt = |text: &str| {
             text.replace(address, &link.address().to_string()).replace("{seed}", &seed.to_string())
         };
         let project = Project::with(CONFIGURATION);
         project.write("backend.tf", format!("terraform {{\n{}\n}}\n", adapt(settings)));
 
-        for arguments in [
-            "init",
-            "apply -auto-approve -var n=1",
-            "apply -auto-approve",
-            "plan -detailed-exitcode",
-        ] {
+        let infra = |arguments: &str| {
             let mut command = project.command(arguments);
             command.envs(variables.iter().map(|(name, value)| (name, adapt(value))));
             // The first apply creates the workspace.
             if arguments == "init" {
                 command.env_remove("TF_WORKSPACE");
             }
-            let output = Project::output(command);
+            Project::output(command)
+        };
+        for arguments in [
+            "init",
+            "apply -auto-approve -var n=1",
+            "apply -auto-approve",
+            "plan -detailed-exitcode",
+        ] {
+            let output = infra(arguments);
             assert_eq!(output.code, 0, "{arguments}:\n{}{}", output.stdout, output.stderr);
         }
         assert_eq!(project.read("created"), "0\n1\n");
+
+        // Whether the workspace is on a later page or not listed at all, its state must stay.
+        if variables.iter().any(|(name, _)| *name == "TF_WORKSPACE") {
+            project.write("other.tfstate", r#"{"version": 4, "serial": 1, "lineage": "other"}"#);
+            let output = infra(&format!("workspace new -state=other.tfstate seed{seed}"));
+            assert!(output.stderr.contains("already exists"), "{}{}", output.stdout, output.stderr);
+        }
         link
     });
 }

@@ -109,11 +109,11 @@ impl Protocol {
     }
 }
 
-/// Backs up twice, prunes and restores through the link, and judges the result without it.
+/// Backs up, prunes and restores through the link, and judges the result without it.
 fn live(protocol: Protocol, seed: u64) -> Result<FaultyLink> {
     let fixture = Fixture::new();
     let server = protocol.serve(&fixture);
-    let start = if protocol == Protocol::Sftp { FaultyLink::of_bytes } else { FaultyLink::start };
+    let start = if protocol == Protocol::Sftp { FaultyLink::of_sftp } else { FaultyLink::start };
     let link = start(server, seed).expect("a link");
     let store = protocol.connect(link.address());
     let repository = Repository::init_on(store, "link".into(), &fixture.credentials)?;
@@ -129,6 +129,22 @@ fn live(protocol: Protocol, seed: u64) -> Result<FaultyLink> {
         Repository::open_on(protocol.connect(server), "direct".into(), &fixture.credentials)?;
     assert_eq!(direct.check(true)?, [""; 0]);
     assert_eq!(Vec::from_iter(direct.files.list(FileType::Snapshot)?.into_keys()), [*new.0.id]);
+
+    // Now an operation may fail, but the newest backup that has succeeded must restore.
+    link.draw_empty_answers();
+    let backup = direct.lock(Access::Shared)?;
+    assert!(repository.lock(Access::Exclusive).is_err(), "a prune may run beside a backup");
+    drop(backup);
+
+    fixture.write("source/file", noise(3, 9002));
+    let (kept, content, forget) = match fixture.back_up(&repository) {
+        Ok(newest) => (newest, noise(3, 9002), vec![new]),
+        Err(_) => (new, noise(2, 9001), Vec::new()),
+    };
+    repository.lock(Access::Exclusive).and_then(|lock| repository.prune(&lock, &forget)).ok();
+    assert_eq!(direct.reader(&kept)?.read("/volumes/data/file".as_ref())?, content);
+    assert_eq!(direct.check(true)?, [""; 0]);
+
     // The server of a lost connection may create its temporary file late.
     let locks = direct.files.store.list("locks").expect("a listing");
     assert!(locks.iter().all(|(path, _)| path.contains(TEMPORARY_MARK)), "{locks:?}");

@@ -48,7 +48,6 @@ impl Server {
         })
     }
 
-    /// A listing has two objects on each page, after a first page that is empty.
     fn answer_as_s3(
         &mut self,
         method: &str,
@@ -66,26 +65,12 @@ impl Server {
             return self.answer(method, &key, range, body);
         };
 
-        let field = |name| query.split('&').find_map(|pair| pair.strip_prefix(name));
+        let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
+        let prefix = prefix.expect("a prefix");
         let mut page = String::new();
-        let mut next = Some("-");
-        if let Some(after) = field("continuation-token=") {
-            let prefix = field("prefix=").expect("a prefix");
-            let rest = self
-                .files
-                .iter()
-                .filter(|(key, _)| key.as_str() > after && key.starts_with(prefix));
-            let rest = Vec::from_iter(rest);
-            for (key, content) in rest.iter().take(2) {
-                let (key, size) = (key.replace("%2F", "/"), content.len());
-                page += &format!("<Contents><Key>{key}</Key><Size>{size}</Size></Contents>");
-            }
-            next = rest.get(2).map(|_| rest[1].0.as_str());
-        }
-        if let Some(token) = next.map(|key| key.replace("%2F", "/")) {
-            page += &format!(
-                "<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>"
-            );
+        for (key, content) in self.files.iter().filter(|(key, _)| key.starts_with(prefix)) {
+            let (key, size) = (key.replace("%2F", "/"), content.len());
+            page += &format!("<Contents><Key>{key}</Key><Size>{size}</Size></Contents>");
         }
         (200, format!("<ListBucketResult>{page}</ListBucketResult>").into())
     }

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
+use super::answers::Answers;
 use super::{Draws, FAILURES_IN_A_ROW_MAX, Relay, lock};
 
 const STATUSES: [u16; 5] = [429, 500, 502, 503, 522];
@@ -18,6 +19,7 @@ pub(super) struct Requests(Mutex<History>);
 
 struct History {
     draws: Draws,
+    answers: Answers,
     /// The failures in a row, by method and path.
     streaks: HashMap<String, u32>,
 }
@@ -40,7 +42,8 @@ enum Fate {
 
 impl Requests {
     pub(super) fn new(draws: Draws) -> Self {
-        Self(Mutex::new(History { draws, streaks: HashMap::new() }))
+        let answers = Answers::new(draws.fork());
+        Self(Mutex::new(History { draws, answers, streaks: HashMap::new() }))
     }
 }
 
@@ -54,19 +57,30 @@ impl Relay for Requests {
             Some(&TLS_HANDSHAKE) => return client.write_all(&refusal(400)),
             Some(_) => {}
         }
-        let (name, request) = read_request(&mut input)?;
+        let (line, request) = read_request(&mut input)?;
+        let target = line.split(' ').nth(1).unwrap_or_default();
 
-        let fate = lock(&self.0).fate(name);
+        let fate = lock(&self.0).fate(line.split('?').next().unwrap_or_default().to_owned());
         let forward = || {
+            if let Some(page) = lock(&self.0).answers.page(target) {
+                return Ok(page);
+            }
             let mut server = TcpStream::connect(server)?;
             server.write_all(&request)?;
             let mut answer = Vec::new();
             server.read_to_end(&mut answer).map(|_| answer)
         };
+        let reshape = |answer: Vec<u8>| {
+            if !line.starts_with("GET ") {
+                return answer;
+            }
+            let reshaped = lock(&self.0).answers.reshape(target, &answer);
+            reshaped.unwrap_or(answer)
+        };
         match fate {
-            Fate::Passed => client.write_all(&forward()?),
+            Fate::Passed => client.write_all(&reshape(forward()?)),
             Fate::Slow(pause) => {
-                let answer = forward()?;
+                let answer = reshape(forward()?);
                 answer.chunks(answer.len() / SLOW_PIECES + 1).try_for_each(|piece| {
                     thread::sleep(pause);
                     client.write_all(piece)
@@ -106,7 +120,7 @@ impl History {
     }
 }
 
-/// Returns a request's method and path, and its bytes, which ask the server to close afterwards.
+/// Returns a request's first line, and its bytes, which ask the server to close afterwards.
 fn read_request(input: &mut impl BufRead) -> io::Result<(String, Vec<u8>)> {
     let lines =
         input.by_ref().lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
@@ -115,10 +129,9 @@ fn read_request(input: &mut impl BufRead) -> io::Result<(String, Vec<u8>)> {
     let mut body = vec![0; length.unwrap_or(0)];
     input.read_exact(&mut body)?;
 
-    let line = head.first().ok_or(io::ErrorKind::UnexpectedEof)?;
-    let name = line.split('?').next().unwrap_or_default().to_owned();
+    let line = head.first().ok_or(io::ErrorKind::UnexpectedEof)?.clone();
     let head = format!("{}\r\nconnection: close\r\n\r\n", head.join("\r\n"));
-    Ok((name, [head.into_bytes(), body].concat()))
+    Ok((line, [head.into_bytes(), body].concat()))
 }
 
 fn refusal(status: u16) -> Vec<u8> {

@@ -1,9 +1,12 @@
 //! A faulty link between a client and a server, which draws its faults from a seed.
 //!
 //! Nothing fails more than twice in a row, so a client that repeats and resumes must finish.
+//! Only [`FaultyLink::draw_empty_answers`] lets the link lie, and then an operation may fail.
 
+mod answers;
 mod bytes;
 mod http;
+mod sftp;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -22,7 +25,16 @@ const LANES: usize = 10;
 pub struct FaultyLink {
     address: SocketAddr,
     is_closed: Arc<AtomicBool>,
-    failure_count: Arc<AtomicUsize>,
+    shared: Arc<Shared>,
+    /// Another link, between this one and the server.
+    next_hop: Option<Box<Self>>,
+}
+
+/// The state that a link shares with its connections.
+#[derive(Default)]
+struct Shared {
+    failure_count: AtomicUsize,
+    has_empty_answers: AtomicBool,
 }
 
 /// The faults of one link.
@@ -32,24 +44,36 @@ trait Relay: Send + Sync + 'static {
 }
 
 /// The numbers of a seed, and the count of the failures that they have caused.
-#[derive(Default)]
 struct Draws {
     state: u64,
-    failure_count: Arc<AtomicUsize>,
+    shared: Arc<Shared>,
 }
 
 impl FaultyLink {
     /// Starts a link to a server of plain HTTP/1.1. It delays, throttles and cuts requests and
-    /// answers, and answers with 429 or 5xx, both before and after the server has acted.
+    /// answers, and answers with 429 or 5xx, both before and after the server has acted. It
+    /// splits the listings of S3, GCS and registries into pages.
     pub fn start(server: SocketAddr, seed: u64) -> io::Result<Self> {
-        let draws = Draws { state: seed, ..Draws::default() };
-        Self::listen(LOOPBACK, server, draws.failure_count.clone(), http::Requests::new(draws))
+        let draws = Draws::new(seed);
+        Self::listen(LOOPBACK, server, draws.shared.clone(), http::Requests::new(draws))
     }
 
     /// Starts a link for any protocol. It delays bytes, and cuts connections at any of them.
     pub fn of_bytes(server: SocketAddr, seed: u64) -> io::Result<Self> {
-        let draws = Draws { state: seed, ..Draws::default() };
-        Self::listen(LOOPBACK, server, draws.failure_count.clone(), bytes::Cuts::new(draws))
+        let draws = Draws::new(seed);
+        Self::listen(LOOPBACK, server, draws.shared.clone(), bytes::Cuts::new(draws))
+    }
+
+    /// Like [`Self::of_bytes`], for SFTP without SSH. It also splits directories into pages.
+    pub fn of_sftp(server: SocketAddr, seed: u64) -> io::Result<Self> {
+        let draws = Draws::new(seed);
+        let directories = sftp::Directories(Mutex::new(draws.fork()));
+        let next_hop = Self::listen(LOOPBACK, server, draws.shared.clone(), directories)?;
+
+        let shared = draws.shared.clone();
+        let mut link = Self::listen(LOOPBACK, next_hop.address, shared, bytes::Cuts::new(draws))?;
+        link.next_hop = Some(Box::new(next_hop));
+        Ok(link)
     }
 
     /// Starts a link at `address` that loses nothing. In each direction, its connections share
@@ -61,15 +85,15 @@ impl FaultyLink {
     fn listen(
         address: SocketAddr,
         server: SocketAddr,
-        failure_count: Arc<AtomicUsize>,
+        shared: Arc<Shared>,
         faults: impl Relay,
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address)?;
         // Loopback's usual buffer would acknowledge megabytes that have yet to cross the link.
         rustix::net::sockopt::set_socket_recv_buffer_size(&listener, 128 << 10)?;
         let is_closed = Arc::new(AtomicBool::new(false));
-        let link =
-            Self { address: listener.local_addr()?, is_closed: is_closed.clone(), failure_count };
+        let address = listener.local_addr()?;
+        let link = Self { address, is_closed: is_closed.clone(), shared, next_hop: None };
 
         let faults = Arc::new(faults);
         thread::spawn(move || {
@@ -90,9 +114,15 @@ impl FaultyLink {
         self.address
     }
 
+    /// From now on, some listings have no entries, and some successful answers to a GET no body.
+    /// Over HTTP, the next answer for the same target is whole.
+    pub fn draw_empty_answers(&self) {
+        self.shared.has_empty_answers.store(true, Ordering::SeqCst);
+    }
+
     /// Returns the number of failures that it has caused, by which a test knows that it met some.
     pub fn failure_count(&self) -> usize {
-        self.failure_count.load(Ordering::SeqCst)
+        self.shared.failure_count.load(Ordering::SeqCst)
     }
 }
 
@@ -101,10 +131,24 @@ impl Drop for FaultyLink {
         self.is_closed.store(true, Ordering::SeqCst);
         // This only wakes the thread that accepts.
         TcpStream::connect(self.address).ok();
+        self.next_hop.take();
     }
 }
 
 impl Draws {
+    fn new(seed: u64) -> Self {
+        Self { state: seed, shared: Arc::default() }
+    }
+
+    /// Returns other numbers of the same seed.
+    fn fork(&self) -> Self {
+        Self { state: !self.state, shared: self.shared.clone() }
+    }
+
+    fn is_empty_answer(&mut self) -> bool {
+        self.shared.has_empty_answers.load(Ordering::SeqCst) && self.below(6) == 0
+    }
+
     /// Draws a number with Knuth's linear congruential generator, whose upper bits are the good ones.
     fn below(&mut self, bound: usize) -> usize {
         self.state = self
@@ -115,7 +159,7 @@ impl Draws {
     }
 
     fn count_failure(&self) {
-        self.failure_count.fetch_add(1, Ordering::SeqCst);
+        self.shared.failure_count.fetch_add(1, Ordering::SeqCst);
     }
 }
 
