@@ -21,7 +21,7 @@ if [ "$kind" = firewalld ]; then
     host_arguments() { echo "ip=$(address a)::192.0.2.254:24::eth0:off:1450 nameserver=$(hosts address internet)"; }
     configure_server() {
         command on a ip link set guest mtu 1450
-        on a sh -ec 'ln -s /usr/lib/cargo/bin/sudo /usr/local/bin; ip link show eth0 | grep "mtu 1450"'
+        on a sh -ec 'ln -sf /usr/lib/cargo/bin/sudo /usr/bin/sudo; ip link show eth0 | grep "mtu 1450"'
         change_firewall --add-service={http,https}
         on laptop ssh me@a sudo --version 2>&1 | grep sudo-rs
     }
@@ -73,6 +73,31 @@ reach_outside() {
     laptop isopod compose exec --host "$(login a)" -T worker timeout 300 wget -qO- http://files.test:8001/busybox </dev/null | cmp - /bin/busybox
 }
 
+# is_refused REASON COMMAND: the CI's key may not run the command.
+is_refused() {
+    if laptop ssh -F none -i /run/shop-ci -o IdentitiesOnly=yes -o "UserKnownHostsFile=$work/known_hosts" me@a "$2" >report 2>&1; then false; fi
+    grep "$1" report
+}
+
+# refuses_field REASON FIELD: the key may not deploy the project with another service that has the field.
+refuses_field() {
+    laptop git archive -o "$work/project.tar" HEAD
+    laptop sed "/^services:/a\\  extra: {image: shop-app, command: sleep 600, $2}" compose.yaml >ci.yaml
+    tar -rf project.tar ci.yaml
+    is_refused "$1" 'isopod up -p shop -f ci.yaml -' <project.tar
+}
+
+# The key's requests run as root, through sudo. sudo-rs drops the environment on the way.
+limit_key() {
+    is_refused 'only deploys shop' 'sudo id' </dev/null
+    is_refused 'only deploys shop' 'isopod releases -p other' </dev/null
+    refuses_field 'privileged.*limited key' 'privileged: true'
+    refuses_field '/etc.*limited key' 'volumes: ["/etc:/server:ro"]'
+    on a isopod ps --all >containers
+    if grep extra containers; then false; fi
+    laptop isopod releases --host "$(login a)" | grep 'key shop-ci'
+}
+
 # `status` names the firewall that closes the site, and its advice opens it.
 close_ports() {
     change_firewall --remove-service={http,https}
@@ -91,6 +116,6 @@ end_healthy() {
     [ "$kind" != ipv6 ] || on a ip -6 route show default | grep 'proto ra'
 }
 
-steps=(set_up use_stand_ins deploy_first_release reach_outside release_and_roll_back back_up ci)
+steps=(set_up use_stand_ins deploy_first_release reach_outside release_and_roll_back back_up ci limit_key)
 [ "$kind" != firewalld ] || steps+=(close_ports)
 [ "${BASH_SOURCE[0]}" != "$0" ] || play "${steps[@]}" end_healthy
