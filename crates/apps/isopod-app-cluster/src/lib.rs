@@ -54,6 +54,7 @@ pub use compose::removal::{Removal, Volumes};
 pub use compose::timeline;
 pub use compose::trash;
 pub use compose::upkeep::run_upkeep;
+pub use compose::visitors;
 pub use compose::{Builder, Built, UpRequest, deploy, names_project};
 pub use conceal::{PastValues, PathMasks, conceal};
 pub use deployed::{Deployed, Reach, Survey};

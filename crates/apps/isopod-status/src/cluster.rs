@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use isopod_app_cluster::visitors::Reachability;
 use isopod_app_cluster::{BlockedIngress, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_diagnosis::{Cause, Certificate, Problem};
@@ -90,8 +91,12 @@ async fn examine(server: &Process) -> Result<Report> {
     let health = in_time(TIMEOUT, health).await?;
 
     let mut faults = Vec::new();
-    let (certificates, pods) =
-        tokio::join!(examine_workloads(&cluster, server, &mut faults), count_pods(&cluster));
+    let (certificates, pods, reachability) = tokio::join!(
+        examine_workloads(&cluster, server, &mut faults),
+        count_pods(&cluster),
+        in_time(OVERVIEW_TIMEOUT, Reachability::examine(client))
+    );
+    faults.extend(reachability.iter().flat_map(|it| visitor_faults(it, &health)));
     let faults = blame_lost_machines(&health.problems, faults);
 
     let mut details = health.to_json();
@@ -100,6 +105,13 @@ async fn examine(server: &Process) -> Result<Report> {
     let mut report = Report::running("cluster", summarize(&health, &pods), faults, details);
 
     report.notes.extend(health.advice());
+    match reachability {
+        Ok(reachability) => report.notes.extend(single_address_note(&reachability)),
+        Err(error) => {
+            report.notes.push(format!("the addresses of its domains cannot be examined: {error}"));
+            report.is_partial = true;
+        }
+    }
     if health.members.servers.len() == 2 {
         report.notes.push("two servers stop when either fails: isopod cluster add".to_owned());
     }
@@ -117,6 +129,43 @@ async fn examine(server: &Process) -> Result<Report> {
         }
     }
     Ok(report)
+}
+
+/// Returns the providers' failures, and a fault for each lost machine to which DNS still sends visitors.
+fn visitor_faults(
+    Reachability { domains, problems }: &Reachability,
+    health: &Health,
+) -> Vec<Fault> {
+    let mut faults = Vec::from_iter(problems.iter().cloned().map(Fault::plain));
+    for node in health.nodes.iter().filter(|node| !node.ready) {
+        let name = &node.name;
+        let own = domains.iter().filter(|(_, machines)| machines.contains(name));
+        let own = Vec::from_iter(own.map(|(domain, _)| domain.as_str()));
+        if !own.is_empty() {
+            let line = format!(
+                "DNS sends visitors of {} to {name}, which is down: point it to the other machines",
+                some_of(&own)
+            );
+            let fault = Fault::new(format!("DNS points at {name}"), line);
+            faults.push(fault.of_incident(format!("loss of {name}")));
+        }
+    }
+    faults
+}
+
+fn single_address_note(Reachability { domains, .. }: &Reachability) -> Option<String> {
+    let single = domains.iter().filter(|(_, machines)| machines.len() == 1);
+    let single = Vec::from_iter(single.map(|(domain, _)| domain.as_str()));
+    (!single.is_empty())
+        .then(|| format!("DNS has only one machine for {}: add the others", some_of(&single)))
+}
+
+/// Names the first of some domains, and counts the others.
+fn some_of(domains: &[&str]) -> String {
+    match domains {
+        [first, _, ..] => format!("{first} and {}", count(domains.len() - 1, "other domain")),
+        _ => domains.concat(),
+    }
 }
 
 /// Reports a machine on which no server runs.

@@ -1,36 +1,47 @@
-//! `--floating-address`: an address that follows a healthy server on a shared link.
+//! `--floating-address`: an address that follows a healthy server, on a shared link or through a
+//! cloud's API.
 //!
 //! The holder of a Lease has it. Only a holder that has just renewed the Lease announces it. One that
 //! cannot reach the API keeps it in silence: if the quorum is lost, its sites are the ones that are
 //! left, and if it is only cut off, the new holder's announcements win.
 
-use std::net::{IpAddr, SocketAddr};
+mod routing;
+
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_announce::Announcer;
+use isopod_app_cluster::visitors::{FLOATING_LEASE, answers};
 use isopod_base::times::Timestamp;
-use isopod_command::{Flag, Parsed, list};
+use isopod_command::{Flag, Parsed, list, text};
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_operations::objects;
-use isopod_kube_overlay::floating;
+use isopod_kube_overlay::floating::{self, Delivery};
 use isopod_kube_types::coordination::Lease;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, MicroTime};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use self::routing::Routing;
 use crate::{children, component, process};
 
-pub(crate) const FLAGS: &[Flag] = &[list(
-    "floating-address",
-    ' ',
-    "Spare IP address of the servers' link, which follows a healthy one of them",
-)
-.named("ip")];
+pub(crate) const FLAGS: &[Flag] = &[
+    list(
+        "floating-address",
+        ' ',
+        "Spare IP address of the servers' link, which follows a healthy one of them",
+    )
+    .named("ip"),
+    text(
+        "floating-provider",
+        ' ',
+        "Lines of name=value that route the floating address to this server: provider=hetzner with token and server_id; aws with region and instance_id; or command",
+    )
+    .named("file"),
+];
 
-const LEASE_NAME: &str = "isopod-floating-address";
 const INTERVAL: Duration = Duration::from_secs(1);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time without a renewal after which another server takes the Lease. Each measures it on its
@@ -38,7 +49,6 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 const EXPIRY: Duration = Duration::from_secs(4);
 /// The time for which the kernel keeps the address of a server that has stopped. It covers a restart.
 const LIFETIME_S: u32 = 10;
-const INGRESS_PORTS: [u16; 2] = [443, 80];
 
 /// A server's knowledge of the Lease after one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,19 +74,31 @@ struct Candidate<'a> {
     /// The address on which its Ingress must answer, unless that is disabled.
     ingress: Option<IpAddr>,
     sighting: Sighting,
+    delivery: Delivery,
+    routing: Option<Routing>,
 }
 
 /// Fails if the flag cannot work.
 pub(crate) fn check(flags: &Parsed) -> Result<()> {
-    for address in process::addresses(flags, "floating-address")? {
+    let addresses = process::addresses(flags, "floating-address")?;
+    let routing = Routing::from_flags(flags)?;
+    ensure!(
+        routing.is_none() || !addresses.is_empty(),
+        "--floating-provider needs --floating-address"
+    );
+    for address in addresses {
         ensure!(
             children::has_node(flags) && !flags.on("witness"),
             "--floating-address needs a server that runs a node"
         );
-        floating::check(address)
+        floating::check(address, delivery_of(routing.as_ref()))
             .with_context(|| format!("invalid --floating-address {address}"))?;
     }
     Ok(())
+}
+
+fn delivery_of(routing: Option<&Routing>) -> Delivery {
+    if routing.is_some() { Delivery::Routed } else { Delivery::Announced }
 }
 
 /// Competes for the addresses for as long as the server runs. Returns at once if there are none.
@@ -87,7 +109,11 @@ pub(crate) async fn maintain(client: &Client, flags: &Parsed) -> Result<()> {
     }
     let announcer = Announcer::open().context("--floating-address needs a packet socket")?;
     let has_ingress = !process::split(flags, "disable").iter().any(|name| name == "traefik");
+    let routing = Routing::from_flags(flags)?;
+    let delivery = delivery_of(routing.as_ref());
     let mut candidate = Candidate {
+        delivery,
+        routing,
         client,
         node: component::node_name(flags)?,
         addresses,
@@ -108,15 +134,20 @@ pub(crate) async fn maintain(client: &Client, flags: &Parsed) -> Result<()> {
 
         for &address in &candidate.addresses {
             let applied = match (known, last) {
-                (Some(Standing::Holder), _) => floating::hold(address, LIFETIME_S)
+                // The provider may go on routing it to a server that has lost the Lease.
+                _ if delivery == Delivery::Routed => floating::hold(address, delivery, LIFETIME_S),
+                (Some(Standing::Holder), _) => floating::hold(address, delivery, LIFETIME_S)
                     .and_then(|()| floating::announce(&announcer, address)),
                 (Some(Standing::Follower), _) => floating::release(address),
-                (None, Standing::Holder) => floating::hold(address, LIFETIME_S),
+                (None, Standing::Holder) => floating::hold(address, delivery, LIFETIME_S),
                 (None, Standing::Follower) => Ok(()),
             };
             if let Err(error) = applied {
                 tracing::warn!(%address, "cannot set the floating address: {error}");
             }
+        }
+        if let Some(routing) = &mut candidate.routing {
+            routing.step(known, &candidate.addresses).await;
         }
         sleep(INTERVAL).await;
     }
@@ -124,7 +155,7 @@ pub(crate) async fn maintain(client: &Client, flags: &Parsed) -> Result<()> {
 
 impl Candidate<'_> {
     async fn compete(&mut self) -> Result<Standing> {
-        let key = Key::new("kube-system", LEASE_NAME);
+        let key = Key::new("kube-system", FLOATING_LEASE);
         let found: Option<Lease> = objects::find(self.client, &key).await?;
         let is_new = found.is_none();
         let mut lease = found.unwrap_or_else(|| Lease {
@@ -138,7 +169,9 @@ impl Candidate<'_> {
             return Ok(Standing::Follower);
         }
         // An unhealthy holder lets the Lease expire, and keeps the address until another takes it.
-        if !self.is_healthy().await? {
+        let has_news = self.routing.as_ref().is_some_and(|it| it.report(&mut lease));
+        let must_report = is_own && has_news;
+        if !must_report && !self.is_healthy().await? {
             return Ok(if is_own { Standing::Holder } else { Standing::Follower });
         }
 
@@ -155,18 +188,14 @@ impl Candidate<'_> {
 
     async fn is_healthy(&self) -> Result<bool> {
         let node: Option<Node> = objects::find(self.client, &Key::new("", &self.node)).await?;
-        let is_on_link = self.addresses.iter().all(|address| floating::check(*address).is_ok());
-        if !is_on_link || node.is_none_or(|node| node.spec.unschedulable) {
+        let can_hold = self.addresses.iter().all(|it| floating::check(*it, self.delivery).is_ok());
+        let can_route = self.routing.as_ref().is_none_or(|it| !it.has_just_failed());
+        if !can_hold || !can_route || node.is_none_or(|node| node.spec.unschedulable) {
             return Ok(false);
         }
 
         let Some(address) = self.ingress else { return Ok(true) };
-        for port in INGRESS_PORTS {
-            if TcpStream::connect(SocketAddr::new(address, port)).await.is_ok() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        Ok(answers(&[address]).await)
     }
 }
 

@@ -45,6 +45,14 @@ pub(crate) fn address_of_default_route() -> Option<IpAddr> {
     default_route_address(&read("route"), &read("fib_trie"), &floating).map(IpAddr::from)
 }
 
+/// Returns whether this machine may change what the outside world sees. A rehearsed recovery has
+/// production's credentials, and must not.
+pub(crate) fn is_production() -> bool {
+    let is_rehearsal = isopod_network::is_rehearsal();
+    let is_rehearsal = is_rehearsal.inspect_err(|error| tracing::warn!("{error}"));
+    matches!(is_rehearsal, Ok(false))
+}
+
 /// Returns whether the machine has an address, and that is not loopback.
 pub(crate) fn has_address(address: IpAddr) -> bool {
     // The kernel refuses a foreign source in `connect`, even where `ip_nonlocal_bind` lets `bind`

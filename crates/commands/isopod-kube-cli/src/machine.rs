@@ -74,6 +74,7 @@ impl Machine<'_> {
             never = isopod_app_cluster::timeline::attend(self.client, crate::agent::engine_data_root()), if self.role == Role::Server => match never {},
             Err(error) = self.detect_losses() => error,
             Err(error) = crate::floating_address::maintain(self.client, self.flags), if self.role == Role::Server => error,
+            never = isopod_app_cluster::visitors::run_dns_failover(self.client, || self.is_leader() && host::is_production()), if self.role == Role::Server => match never {},
             Err(error) = self.describe_node(), if crate::children::has_node(self.flags) => error,
         }
     }
@@ -81,6 +82,11 @@ impl Machine<'_> {
     /// Returns whether it runs pods on isopod's own engine.
     fn has_engine(&self) -> bool {
         crate::children::has_node(self.flags) && !self.flags.given("container-runtime-endpoint")
+    }
+
+    /// Returns whether it leads the store. On an external datastore, every server acts as if it did.
+    fn is_leader(&self) -> bool {
+        self.store.map(isopod_store::Store::status).is_none_or(|it| it.leader == it.member_id)
     }
 
     async fn run_releases(&self, kubeconfig: &Path) -> Result<()> {

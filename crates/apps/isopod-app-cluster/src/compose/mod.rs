@@ -25,6 +25,7 @@ pub(super) mod unmounted;
 mod up;
 pub(super) mod upkeep;
 pub(super) mod variables;
+pub mod visitors;
 pub(super) mod volumes;
 
 use std::path::Path;

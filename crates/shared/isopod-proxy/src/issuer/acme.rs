@@ -414,7 +414,7 @@ async fn answer_challenge<S: Store>(
         }
         Proof::Dns(provider, published) => {
             let record = Record::new(host, challenge.key_authorization().dns_value());
-            provider.find_zone(&record).await?;
+            provider.find_zone(record.name()).await?;
             *published = Some(record.clone());
             provider.publish(record).await?;
         }

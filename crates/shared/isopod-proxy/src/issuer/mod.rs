@@ -25,7 +25,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use certificate_options::CertificateOptions;
-pub use dns::DnsProvider;
+pub use dns::{DnsProvider, FloatingProvider};
 pub use options::{AcmeOptions, ExternalAccount, FLAGS, OptionsError};
 pub use private::is_local_name;
 pub use schedule::{Demand, Retry, run};

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 
-use super::{Api, Change, JsonApi, Record, Settings, TTL_S};
+use super::{Api, Change, JsonApi, Kind, Record, Settings, TTL_S};
 use crate::Cause;
 
 const ENDPOINT: &str = "https://api.cloudflare.com/client/v4";
@@ -34,6 +34,10 @@ struct Item {
     name: String,
     #[serde(default)]
     content: String,
+    ttl: Option<u32>,
+    /// Whether visitors reach the address through Cloudflare, and never learn it.
+    #[serde(default)]
+    proxied: bool,
 }
 
 impl Cloudflare {
@@ -60,43 +64,54 @@ impl Cloudflare {
         }
         let zones: Vec<Item> =
             self.call("GET", &format!("/zones?name={zone}&per_page=50"), None)?;
-        // The API returns the name of an internationalized zone in Unicode.
-        let is_decoded = |name: &str| zone.contains("xn--") && !name.is_ascii();
-        let found = zones.into_iter().find(|item| item.name == zone || is_decoded(&item.name));
+        let found = zones.into_iter().find(|item| is_name(&item.name, zone));
         Ok(found.ok_or_else(|| format!("the token sees no zone {zone}"))?.id)
     }
 
-    /// Returns the records at the path `records` that have this name and value.
-    fn find(&self, records: &str, record: &Record) -> Result<Vec<Item>, Cause> {
-        let query = format!("{records}?type=TXT&name.exact={}&per_page=5000", record.name);
+    /// Returns the records at the path `records` that have this name and type.
+    fn list(&self, records: &str, name: &str, kind: Kind) -> Result<Vec<Item>, Cause> {
+        let query = format!("{records}?type={}&name.exact={name}&per_page=5000", kind.name());
         let mut items: Vec<Item> = self.call("GET", &query, None)?;
-        items.retain(|it| it.name == record.name && it.content.trim_matches('"') == record.value);
+        items.retain(|it| is_name(&it.name, name));
         Ok(items)
     }
+}
+
+/// The API returns an internationalized name in Unicode.
+fn is_name(returned: &str, asked: &str) -> bool {
+    returned == asked || (asked.contains("xn--") && !returned.is_ascii())
 }
 
 impl Api for Cloudflare {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
         let records = format!("/zones/{}/dns_records", self.zone_id(zone)?);
-        let existing = self.find(&records, record)?;
+        let list = || self.list(&records, &record.name, record.kind);
+        let is_same = |item: &Item| record.has_content(&item.content);
         let write =
             |method, path: &str, body| self.call::<IgnoredAny>(method, path, body).map(drop);
 
+        let (existing, others): (Vec<Item>, Vec<Item>) = list()?.into_iter().partition(is_same);
         let written = match change {
             // Adding a record twice is an error here, and a CA repeats the value of a pending order.
             Change::Add if !existing.is_empty() => Ok(()),
             Change::Add => {
-                let content = record.quoted_value();
-                let body =
-                    json!({"type": "TXT", "name": record.name, "content": content, "ttl": TTL_S});
+                let ttl = others.iter().find_map(|it| it.ttl).unwrap_or(TTL_S);
+                let mut body = json!({"type": record.kind.name(), "name": record.name,
+                    "content": record.content(), "ttl": ttl});
+                if others.iter().any(|it| it.proxied) {
+                    body["proxied"] = true.into();
+                }
                 write("POST", &records, Some(body))
             }
             Change::Remove => existing
                 .iter()
                 .try_for_each(|item| write("DELETE", &format!("{records}/{}", item.id), None)),
         };
-        written.or_else(|error| {
-            change.confirm(error, self.find(&records, record).map(|items| !items.is_empty()))
-        })
+        written.or_else(|error| change.confirm(error, list().map(|all| all.iter().any(is_same))))
+    }
+
+    fn addresses(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, Cause> {
+        let records = format!("/zones/{}/dns_records", self.zone_id(zone)?);
+        Ok(self.list(&records, name, kind)?.into_iter().map(|item| item.content).collect())
     }
 }

@@ -75,6 +75,9 @@ fn route53(values: &mut Values, request: &Request) -> (u16, String) {
     match body.contains("<Action>DELETE<") {
         true if named != *values => return (400, "InvalidChangeBatch".into()),
         true => values.clear(),
+        false if body.contains("<Action>CREATE<") && !values.is_empty() => {
+            return (400, "InvalidChangeBatch".into());
+        }
         false => *values = named,
     }
     (200, "<R><ChangeInfo><Id>1</Id><Status>INSYNC</Status></ChangeInfo></R>".into())
@@ -133,10 +136,20 @@ fn add_and_remove(kind: &str, seed: u64) -> FaultyLink {
     let record = Record::new("example.com", "ours".into());
 
     let with_ours = [others.clone(), vec![OURS.to_owned()]].concat();
-    for (change, expected) in [(Change::Add, with_ours), (Change::Remove, others)] {
+    for (change, expected) in [(Change::Add, with_ours), (Change::Remove, others.clone())] {
         let result = api.change(&zone, &record, change);
         assert!(result.is_ok(), "{kind}, {change:?}: {result:?}");
         assert_eq!(*lock(&values), expected, "{kind}, {change:?}");
+    }
+
+    // Now a change may fail, and our record may stay, which does no harm.
+    link.draw_empty_answers();
+    for change in [Change::Add, Change::Remove] {
+        let result = api.change(&zone, &record, change);
+        let mut values = lock(&values).clone();
+        let has_ours = apply(&mut values, Change::Remove);
+        assert!(has_ours || change == Change::Remove || result.is_err(), "{kind}");
+        assert_eq!(values, others, "{kind}, {change:?}: {result:?}");
     }
     link
 }
@@ -153,6 +166,25 @@ fn run(seeds: Range<u64>) {
 #[test]
 fn records_cross_a_faulty_link() {
     run(0..6);
+}
+
+#[test]
+fn route53_keeps_the_values_that_its_listing_misses() {
+    let values = Arc::new(Mutex::new(vec!["\"other\"".to_owned()]));
+    let stored = values.clone();
+    let url = serve_requests(move |request| {
+        let (status, body) = match request.method.as_str() {
+            "GET" => route53(&mut Values::new(), &request),
+            _ => route53(&mut lock(&stored), &request),
+        };
+        (status, body.into())
+    });
+
+    let settings =
+        format!("provider=route53\naccess_key=a\nsecret_key=b\nzone_id=z\nendpoint={url}");
+    let DnsProvider { api, zone, .. } = DnsProvider::parse("example.com", &settings).unwrap();
+    assert!(api.change(&zone, &Record::new("example.com", "ours".into()), Change::Add).is_err());
+    assert_eq!(*lock(&values), ["\"other\""]);
 }
 
 mod long {

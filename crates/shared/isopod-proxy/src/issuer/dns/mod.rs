@@ -1,8 +1,9 @@
-//! The DNS-01 challenge: publishes a TXT record through a zone's provider, and waits until the
-//! zone's name servers have it. The providers block, and run on threads of their own.
+//! Changes records through a zone's provider: the TXT record of a DNS-01 challenge, and the addresses of
+//! a domain. The providers block, and run on threads of their own.
 
 mod cloudflare;
 mod command;
+mod floating;
 mod hetzner;
 mod propagation;
 mod rfc2136;
@@ -10,13 +11,16 @@ mod route53;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_aws::http::Http;
 use isopod_base::units::parse_duration;
+use isopod_dns::kinds;
 use serde::de::DeserializeOwned;
 
+pub use self::floating::FloatingProvider;
 use self::propagation::Propagation;
 use crate::Cause;
 
@@ -35,15 +39,25 @@ pub struct DnsProvider {
     kind: String,
     api: Arc<dyn Api>,
     propagation: Propagation,
+    has_failover: bool,
 }
 
-/// The TXT record of a challenge.
+/// One value of a name.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     /// The full name, without a final dot.
     name: String,
-    /// It is base64url, and so needs no escapes in any API.
+    kind: Kind,
+    /// It is base64url or an address, and so needs no escapes in any API.
     value: String,
+}
+
+/// The type of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Txt,
+    A,
+    Aaaa,
 }
 
 /// The record could not be published.
@@ -64,6 +78,9 @@ enum Change {
 /// A provider's interface. A change leaves the name's other records alone.
 trait Api: Send + Sync {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause>;
+
+    /// Returns the values of a name's own A or AAAA records.
+    fn addresses(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, Cause>;
 }
 
 /// The lines `NAME=VALUE` that have not been read yet.
@@ -78,6 +95,13 @@ impl DnsProvider {
 
         let kind = settings.take("provider").unwrap_or_default();
         let mut propagation = Propagation::parse(&mut settings)?;
+        let has_failover = match settings.take("failover").as_deref() {
+            Some("on") => true,
+            Some("off") => false,
+            Some(_) => return Err("failover must be on or off".into()),
+            // A program for certificates may take an unknown verb for `cleanup`.
+            None => kind != "command",
+        };
         let api: Arc<dyn Api> = match kind.as_str() {
             "cloudflare" => Arc::new(cloudflare::Cloudflare::parse(&mut settings)?),
             "command" => Arc::new(command::Program::parse(&mut settings)?),
@@ -91,10 +115,8 @@ impl DnsProvider {
             _ => return Err(format!("provider must be {KINDS}")),
         };
 
-        match settings.0.keys().next() {
-            Some(name) => Err(format!("the provider {kind} has no setting {name}")),
-            None => Ok(Self { zone, kind, api, propagation }),
-        }
+        settings.finish(&kind)?;
+        Ok(Self { zone, kind, api, propagation, has_failover })
     }
 
     /// Returns the lowercase zone.
@@ -107,8 +129,35 @@ impl DnsProvider {
         &self.kind
     }
 
+    /// Reports whether the zone's address records may follow the health of the machines.
+    pub fn has_failover(&self) -> bool {
+        self.has_failover
+    }
+
+    /// Returns the addresses in a name's own records, after switching to the zone that holds them.
+    pub async fn addresses(&mut self, name: &str) -> Result<Vec<IpAddr>, Cause> {
+        self.find_zone(name).await?;
+        let (Self { zone, api, .. }, name) = (self.clone(), name.to_owned());
+        let list = move || -> Result<Vec<IpAddr>, Cause> {
+            let mut values = api.addresses(&zone, &name, Kind::A)?;
+            values.extend(api.addresses(&zone, &name, Kind::Aaaa)?);
+            Ok(values.iter().map(|value| value.parse()).collect::<Result<_, _>>()?)
+        };
+        tokio::task::spawn_blocking(list).await?
+    }
+
+    /// Adds an address to a name that has others, with their TTL.
+    pub async fn add_address(&self, name: &str, address: IpAddr) -> Result<(), Cause> {
+        self.change(Record::of_address(name, address), Change::Add).await
+    }
+
+    /// Removes one of a name's addresses.
+    pub async fn remove_address(&self, name: &str, address: IpAddr) -> Result<(), Cause> {
+        self.change(Record::of_address(name, address), Change::Remove).await
+    }
+
     /// Returns the provider of the longest zone that a host is in.
-    pub(super) fn for_host(
+    pub fn for_host(
         host: &str,
         settings: &BTreeMap<String, String>,
     ) -> Result<Option<Self>, String> {
@@ -121,10 +170,10 @@ impl DnsProvider {
             .map_err(|why| format!("the DNS provider of {zone}: {why}"))
     }
 
-    /// Switches to the zone that really holds a record. A subdomain may be a zone of its own, and the
+    /// Switches to the zone that really holds a name. A subdomain may be a zone of its own, and the
     /// name that the settings were given for may not be a zone at all.
-    pub(super) async fn find_zone(&mut self, record: &Record) -> Result<(), Cause> {
-        if let Some(zone) = self.propagation.zone_of(&record.name, &self.zone).await? {
+    pub(super) async fn find_zone(&mut self, name: &str) -> Result<(), Cause> {
+        if let Some(zone) = self.propagation.zone_of(name, &self.zone).await? {
             self.zone = zone;
         }
         Ok(())
@@ -149,7 +198,7 @@ impl DnsProvider {
 
     async fn change(&self, record: Record, change: Change) -> Result<(), Cause> {
         let Self { zone, api, .. } = self.clone();
-        tracing::debug!(name = record.name, provider = self.kind, "{change:?} a TXT record");
+        tracing::debug!(name = record.name, provider = self.kind, "{change:?} a record");
         tokio::task::spawn_blocking(move || api.change(&zone, &record, change)).await?
     }
 }
@@ -171,11 +220,50 @@ impl Change {
 
 impl Record {
     pub(super) fn new(host: &str, value: String) -> Self {
-        Self { name: format!("_acme-challenge.{}", host.trim_start_matches("*.")), value }
+        let name = format!("_acme-challenge.{}", host.trim_start_matches("*."));
+        Self { name, kind: Kind::Txt, value }
     }
 
-    fn quoted_value(&self) -> String {
-        format!("\"{}\"", self.value)
+    fn of_address(name: &str, address: IpAddr) -> Self {
+        let kind = if address.is_ipv4() { Kind::A } else { Kind::Aaaa };
+        Self { name: name.to_owned(), kind, value: address.to_string() }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns its value as a zone file has it.
+    fn content(&self) -> String {
+        if self.kind == Kind::Txt { format!("\"{}\"", self.value) } else { self.value.clone() }
+    }
+
+    /// Reports whether a provider's text is its value. An IPv6 address has many spellings.
+    fn has_content(&self, text: &str) -> bool {
+        match self.kind {
+            Kind::Txt => text.trim_matches('"') == self.value,
+            Kind::A | Kind::Aaaa => {
+                text.parse::<IpAddr>().is_ok_and(|it| it.to_string() == self.value)
+            }
+        }
+    }
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Txt => "TXT",
+            Self::A => "A",
+            Self::Aaaa => "AAAA",
+        }
+    }
+
+    fn code(self) -> u16 {
+        match self {
+            Self::Txt => kinds::TXT,
+            Self::A => kinds::A,
+            Self::Aaaa => kinds::AAAA,
+        }
     }
 }
 
@@ -196,6 +284,12 @@ impl Settings {
             }
         }
         Ok(Self(values))
+    }
+
+    /// Fails if a line has not been read.
+    fn finish(self, provider: &str) -> Result<(), String> {
+        let unread = self.0.keys().next();
+        unread.map_or(Ok(()), |name| Err(format!("the provider {provider} has no setting {name}")))
     }
 
     fn take(&mut self, name: &str) -> Option<String> {

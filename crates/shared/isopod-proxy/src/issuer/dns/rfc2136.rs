@@ -4,20 +4,21 @@
 //! up afterwards anyway.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
-use isopod_dns::kinds;
+use isopod_dns::{Data, Failure, Query, Records, kinds};
 use isopod_http::{Retries, RetryPolicy, Setback};
 use ring::hmac;
 
-use super::{Api, Change, Record, Settings, TTL_S, propagation};
+use super::{Api, Change, Kind, Record, Settings, TTL_S, propagation};
 use crate::Cause;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The issuer's back-off deals with longer outages.
 const RETRY: RetryPolicy = RetryPolicy { attempts: 3, ..RetryPolicy::USUAL };
 const OPCODE_UPDATE: u16 = 5 << 11;
@@ -78,8 +79,29 @@ impl Server {
         message[11] = 1;
     }
 
-    /// Returns the header of the first answer from any address. An update without prerequisites has
-    /// the same result if it arrives twice.
+    /// Returns the addresses that the server has for a name, each with its TTL.
+    fn query(&self, name: &str, kind: Kind) -> Result<Vec<(IpAddr, u32)>, Cause> {
+        let query = Query::new(name, kind.code())?;
+        let mut answer = Err("it has no address".into());
+        for server in propagation::addresses(&self.address)? {
+            answer = answer.or_else(|_: Cause| Ok(isopod_dns::ask(server, &query, QUERY_TIMEOUT)?));
+        }
+        let records = match Records::read(&answer?) {
+            Err(Failure::NoSuchHost) => return Ok(Vec::new()),
+            records => records?.answers,
+        };
+
+        // The addresses of a CNAME's target are not the name's own.
+        let own = records.into_iter().filter(|it| it.name.trim_end_matches('.') == name);
+        let address = |record: isopod_dns::Record| match record.data {
+            Data::Address(address) => Some((address, record.ttl)),
+            _ => None,
+        };
+        Ok(own.filter_map(address).collect())
+    }
+
+    /// Returns the header of the first answer from any address. An update has the same result if it
+    /// arrives twice.
     fn send(&self, message: &[u8]) -> Result<[u8; 12], Cause> {
         let mut retries = Retries::new(&RETRY);
         loop {
@@ -96,7 +118,13 @@ impl Server {
 
 impl Api for Server {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
-        let mut message = update(zone, record, change);
+        // A server gives all of a name's records the TTL of the last one added.
+        let is_new_address = change == Change::Add && record.kind != Kind::Txt;
+        let others =
+            if is_new_address { self.query(&record.name, record.kind)? } else { Vec::new() };
+        let ttl_s = others.first().map_or(TTL_S, |(_, ttl_s)| *ttl_s);
+
+        let mut message = update(zone, record, change, ttl_s);
         self.sign(&mut message, Timestamp::now().seconds());
 
         let header = self.send(&message)?;
@@ -106,6 +134,8 @@ impl Api for Server {
 
         let reason = match header[3] & 0xf {
             0 => return Ok(()),
+            // NXRRSET: the name has its addresses from a wildcard, which is changed by itself.
+            8 => return Ok(()),
             5 => "REFUSED: the key may not change this record".to_owned(),
             9 => "NOTAUTH: check the zone, key_name, secret, algorithm and the clock".to_owned(),
             10 => "NOTZONE: the name is not in the zone".to_owned(),
@@ -113,22 +143,35 @@ impl Api for Server {
         };
         Err(format!("{} answered {reason}", self.address).into())
     }
+
+    fn addresses(&self, _zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, Cause> {
+        Ok(self.query(name, kind)?.iter().map(|(address, _)| address.to_string()).collect())
+    }
 }
 
-/// Returns a message with one zone, no prerequisite and one update.
-fn update(zone: &str, record: &Record, change: Change) -> Vec<u8> {
+/// Returns a message with one zone and one update. That of an address has the prerequisite that the name has
+/// such records of its own, since a new one would hide a wildcard.
+fn update(zone: &str, record: &Record, change: Change, ttl_s: u32) -> Vec<u8> {
+    let is_address = record.kind != Kind::Txt;
     let id = u16::from_be_bytes(isopod_base::id::random_bytes());
-    let header = [id, OPCODE_UPDATE, 1, 0, 1, 0];
+    let header = [id, OPCODE_UPDATE, 1, u16::from(is_address), 1, 0];
     let mut message = Vec::from_iter(header.into_iter().flat_map(u16::to_be_bytes));
     put_name(&mut message, zone);
     message.extend([kinds::SOA, CLASS_IN].into_iter().flat_map(u16::to_be_bytes));
+    if is_address {
+        put_record(&mut message, &record.name, record.kind.code(), CLASS_ANY, 0, &[]);
+    }
 
     let (class, ttl_s) = match change {
-        Change::Add => (CLASS_IN, TTL_S),
+        Change::Add => (CLASS_IN, ttl_s),
         Change::Remove => (CLASS_NONE, 0),
     };
-    let text = [&[record.value.len() as u8], record.value.as_bytes()].concat();
-    put_record(&mut message, &record.name, kinds::TXT, class, ttl_s, &text);
+    let data = match record.value.parse() {
+        Ok(IpAddr::V4(address)) => address.octets().to_vec(),
+        Ok(IpAddr::V6(address)) => address.octets().to_vec(),
+        Err(_) => [&[record.value.len() as u8], record.value.as_bytes()].concat(),
+    };
+    put_record(&mut message, &record.name, record.kind.code(), class, ttl_s, &data);
     message
 }
 

@@ -10,7 +10,7 @@ use isopod_aws::{Arguments, Aws, Call, variable};
 use quick_xml::escape::partial_escape;
 
 use self::documents::{ChangeResponse, ErrorResponse, HostedZone, RecordSets, Zones};
-use super::{Api, Change, Record, Settings, TTL_S};
+use super::{Api, Change, Kind, Record, Settings, TTL_S};
 use crate::Cause;
 
 const VERSION: &str = "2013-04-01";
@@ -28,7 +28,7 @@ pub(super) struct Route53 {
 /// The settings that sign a request. Without keys, those of the environment or of the instance's
 /// role are used.
 #[derive(Clone)]
-struct Credentials(BTreeMap<&'static str, String>);
+pub(super) struct Credentials(BTreeMap<&'static str, String>);
 
 /// A client for one change.
 struct Client<'a> {
@@ -42,14 +42,20 @@ impl Arguments for Credentials {
     }
 }
 
-impl Route53 {
-    pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
+impl Credentials {
+    pub(super) fn parse(settings: &mut Settings, region: String) -> Result<Self, String> {
         let given = CREDENTIALS.into_iter().filter_map(|name| Some((name, settings.take(name)?)));
         let mut credentials = BTreeMap::from_iter(given);
         if credentials.contains_key("access_key") != credentials.contains_key("secret_key") {
             return Err("access_key and secret_key must be given together".into());
         }
+        credentials.insert("region", region);
+        Ok(Self(credentials))
+    }
+}
 
+impl Route53 {
+    pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
         let region = settings.take("region");
         let (usual_endpoint, usual_region) = partition(region.as_deref().unwrap_or_default());
         let endpoint = settings.endpoint(usual_endpoint);
@@ -58,45 +64,56 @@ impl Route53 {
             Some(region) if endpoint != usual_endpoint => region,
             _ => usual_region.to_owned(),
         };
-        credentials.insert("region", signing_region);
 
-        Ok(Self {
-            endpoint,
-            zone_id: settings.take("zone_id"),
-            credentials: Credentials(credentials),
-        })
+        let credentials = Credentials::parse(settings, signing_region)?;
+        Ok(Self { endpoint, zone_id: settings.take("zone_id"), credentials })
+    }
+
+    /// Returns a client, and the path of the zone's record sets.
+    fn open(&self, zone: &str) -> Result<(Client<'_>, String), Cause> {
+        let client =
+            Client { aws: Aws::new(&mut self.credentials.clone())?, endpoint: &self.endpoint };
+        let id = self.zone_id.clone().map_or_else(|| client.zone_id(zone), Ok)?;
+        Ok((client, format!("/hostedzone/{id}/rrset")))
     }
 }
 
 impl Api for Route53 {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
-        let client =
-            Client { aws: Aws::new(&mut self.credentials.clone())?, endpoint: &self.endpoint };
-        let id = self.zone_id.clone().map_or_else(|| client.zone_id(zone), Ok)?;
-        let sets = format!("/hostedzone/{id}/rrset");
-        let (ttl, existing) = client.txt_records(&sets, &record.name)?;
+        let (client, sets) = self.open(zone)?;
+        let list = || client.records(&sets, &record.name, record.kind);
+        let (ttl, existing) = list()?;
 
         let mut wanted = existing.clone();
-        wanted.retain(|value| *value != record.quoted_value());
+        wanted.retain(|value| !record.has_content(value));
         if change == Change::Add {
-            wanted.push(record.quoted_value());
+            wanted.push(record.content());
         }
 
         // A deletion must name the set exactly as it is.
         let (action, values) = match wanted.is_empty() {
             true if existing.is_empty() => return Ok(()),
             true => ("DELETE", existing),
+            // If the listing has missed the name's set, this fails and replaces nothing.
+            false if existing.is_empty() => ("CREATE", wanted),
             false => ("UPSERT", wanted),
         };
 
-        match client.call("POST", &sets, &change_batch(action, &record.name, &ttl, &values)) {
-            Ok(answer) if change == Change::Add => client.wait_until_in_sync(answer.xml()?),
+        // A CA asks only once. The next change of an address must not wait for this one to spread.
+        let must_spread = change == Change::Add && record.kind == Kind::Txt;
+        match client.call("POST", &sets, &change_batch(action, record, &ttl, &values)) {
+            Ok(answer) if must_spread => client.wait_until_in_sync(answer.xml()?),
             Ok(_) => Ok(()),
             Err(error) => {
-                let now = client.txt_records(&sets, &record.name);
-                change.confirm(error, now.map(|(_, now)| now.contains(&record.quoted_value())))
+                let exists = list().map(|(_, now)| now.iter().any(|it| record.has_content(it)));
+                change.confirm(error, exists)
             }
         }
+    }
+
+    fn addresses(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, Cause> {
+        let (client, sets) = self.open(zone)?;
+        Ok(client.records(&sets, name, kind)?.1)
     }
 }
 
@@ -139,15 +156,17 @@ impl Client<'_> {
         }
     }
 
-    /// Returns the TTL and the values of a name's TXT records.
-    fn txt_records(&self, sets: &str, name: &str) -> Result<(String, Vec<String>), Cause> {
-        let path = format!("{sets}?maxitems=1&name={name}.&type=TXT");
+    /// Returns the TTL and the values of a name's records. Those with a routing policy are left out.
+    fn records(&self, sets: &str, name: &str, kind: Kind) -> Result<(String, Vec<String>), Cause> {
+        // The API writes a wildcard's star in octal.
+        let (name, kind) = (name.replace('*', r"\052"), kind.name());
+        let path = format!("{sets}?maxitems=1&name={}.&type={kind}", name.replace('\\', "%5C"));
         let list: RecordSets = self.call("GET", &path, "")?.xml()?;
 
         // The list starts at the name, or at the next one if there is none.
         let mut sets = list.resource_record_sets.items.into_iter();
-        let Some(set) = sets.find(|it| it.name.trim_end_matches('.') == name && it.kind == "TXT")
-        else {
+        let found = sets.find(|it| it.name.trim_end_matches('.') == name && it.kind == kind);
+        let Some(set) = found.filter(|it| it.set_identifier.is_none()) else {
             return Ok((TTL_S.to_string(), Vec::new()));
         };
         Ok((set.ttl, set.resource_records.items.into_iter().map(|it| it.value).collect()))
@@ -181,7 +200,8 @@ fn partition(region: &str) -> (&'static str, &'static str) {
     }
 }
 
-fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> String {
+fn change_batch(action: &str, record: &Record, ttl: &str, values: &[String]) -> String {
+    let (name, kind) = (&record.name, record.kind.name());
     let record = |value: &String| {
         let value = partial_escape(value);
         format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>")
@@ -190,7 +210,7 @@ fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> Strin
     format!(
         "<ChangeResourceRecordSetsRequest xmlns=\"https://route53.amazonaws.com/doc/{VERSION}/\">\
          <ChangeBatch><Changes><Change><Action>{action}</Action><ResourceRecordSet>\
-         <Name>{name}.</Name><Type>TXT</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
+         <Name>{name}.</Name><Type>{kind}</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
          </ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
     )
 }

@@ -5,9 +5,44 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use super::*;
 
-/// Adds and removes a record. Each step of the script is a request's start, a part of its body, and
-/// the status and body of the answer. Returns the first error.
-fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<(), String> {
+/// Each step is a request's start, a part of its body, and the status and body of the answer.
+type Script = &'static [(&'static str, &'static str, u16, &'static str)];
+
+/// Adds and removes a challenge's record. Returns the first error.
+fn play(settings: &str, script: Script) -> Result<(), String> {
+    play_with(settings, script, |settings| {
+        let provider = DnsProvider::parse("example.com", settings).unwrap();
+        let record = Record::new("*.a.example.com", "v".into());
+        [Change::Add, Change::Remove]
+            .into_iter()
+            .try_for_each(|change| provider.api.change(&provider.zone, &record, change))
+    })
+}
+
+/// Lists the IPv6 addresses of a wildcard, adds the address 1, and removes the address 2.
+fn replace_address(settings: &str, script: Script) -> Result<Vec<String>, String> {
+    play_with(settings, script, |settings| {
+        let api = DnsProvider::parse("example.com", settings).unwrap().api;
+        let listed = api.addresses("example.com", "*.example.com", Kind::Aaaa)?;
+        for (address, change) in [("2001:db8::1", Change::Add), ("2001:db8::2", Change::Remove)] {
+            let record = Record::of_address("*.example.com", address.parse().unwrap());
+            api.change("example.com", &record, change)?;
+        }
+        Ok(listed)
+    })
+}
+
+fn assign(settings: &str, address: &str, script: Script) -> Result<(), String> {
+    play_with(settings, script, |settings| {
+        FloatingProvider::parse(settings).unwrap().assign(address.parse().unwrap())
+    })
+}
+
+fn play_with<T>(
+    settings: &str,
+    script: Script,
+    work: impl FnOnce(&str) -> Result<T, Cause>,
+) -> Result<T, String> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = format!("{settings}\nendpoint=http://{}", listener.local_addr().unwrap());
     let server = std::thread::spawn(move || {
@@ -17,10 +52,7 @@ fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<()
             let head = request.head.join("\n");
             let body = String::from_utf8(request.body).unwrap();
             assert!(head.starts_with(start) && body.contains(part), "{head}{body}");
-            assert!(
-                head.contains("Bearer s3cret") || head.contains("/route53/aws4_request"),
-                "{head}"
-            );
+            assert!(head.contains("Bearer s3cret") || head.contains("/aws4_request"), "{head}");
             let length = answer.len();
             let headers =
                 format!("Retry-After: 0\r\nConnection: close\r\nContent-Length: {length}");
@@ -28,11 +60,7 @@ fn play(settings: &str, script: &'static [(&str, &str, u16, &str)]) -> Result<()
         }
     });
 
-    let provider = DnsProvider::parse("example.com", &settings).unwrap();
-    let record = Record::new("*.a.example.com", "v".into());
-    let result = [Change::Add, Change::Remove]
-        .into_iter()
-        .try_for_each(|change| provider.api.change(&provider.zone, &record, change));
+    let result = work(&settings);
     server.join().unwrap();
     result.map_err(|error| error.to_string())
 }
@@ -183,6 +211,107 @@ fn route53_keeps_the_other_values_of_a_name() {
 }
 
 #[test]
+fn cloudflare_keeps_a_returning_address_behind_its_proxy() {
+    const LIST: (&str, &str, u16, &str) = (
+        "GET /zones/z/dns_records?type=AAAA&name.exact=*.example.com&",
+        "",
+        200,
+        r#"{"result":[{"id":"2","name":"*.example.com","content":"2001:db8:0::2","ttl":1,"proxied":true}]}"#,
+    );
+    let script = &[
+        LIST,
+        LIST,
+        ("POST /zones/z/dns_records ", r#""proxied":true"#, 200, r#"{"result":{}}"#),
+        LIST,
+        ("DELETE /zones/z/dns_records/2 ", "", 200, r#"{"result":{"id":"2"}}"#),
+    ];
+    let listed = replace_address("provider=cloudflare\ntoken=s3cret\nzone_id=z", script);
+    assert_eq!(listed.unwrap(), ["2001:db8:0::2"]);
+}
+
+#[test]
+fn hetzner_changes_one_address_of_a_name() {
+    const LIST: (&str, &str, u16, &str) = (
+        "GET /zones/example.com/rrsets?name=*&type=AAAA ",
+        "",
+        200,
+        r#"{"rrsets":[{"ttl":120,"records":[{"value":"2001:db8::2"}]}]}"#,
+    );
+    const DONE: &str = r#"{"action":{"id":8,"status":"success"}}"#;
+    let script = &[
+        LIST,
+        LIST,
+        ("POST /zones/example.com/rrsets/*/AAAA/actions/add_records ", r#""ttl":120"#, 201, DONE),
+        ("POST /zones/example.com/rrsets/*/AAAA/actions/remove_", r#":"2001:db8::2""#, 201, DONE),
+    ];
+    assert_eq!(replace_address("provider=hetzner\ntoken=s3cret", script).unwrap(), ["2001:db8::2"]);
+}
+
+#[test]
+fn route53_changes_a_wildcards_addresses_and_leaves_routing_policies_alone() {
+    const LIST: &str = "GET /2013-04-01/hostedzone/Z/rrset?maxitems=1&name=%5C052.example.com.&";
+    const BOTH: &str = r"<R><ResourceRecordSets><ResourceRecordSet><Name>\052.example.com.</Name>
+        <Type>AAAA</Type><TTL>5</TTL><ResourceRecords>
+        <ResourceRecord><Value>2001:db8:0::2</Value></ResourceRecord>
+        <ResourceRecord><Value>2001:db8::3</Value></ResourceRecord>
+        </ResourceRecords></ResourceRecordSet></ResourceRecordSets></R>";
+    const WEIGHTED: &str = r"<R><ResourceRecordSets><ResourceRecordSet><Name>\052.example.com.</Name>
+        <Type>AAAA</Type><SetIdentifier>a</SetIdentifier><Weight>1</Weight><TTL>5</TTL>
+        <ResourceRecords><ResourceRecord><Value>2001:db8::2</Value></ResourceRecord>
+        </ResourceRecords></ResourceRecordSet></ResourceRecordSets></R>";
+    let script = &[
+        (LIST, "", 200, WEIGHTED),
+        (LIST, "", 200, BOTH),
+        ("POST ", "::3</Value></ResourceRecord><ResourceRecord><Value>2001:db8::1<", 200, ""),
+        (LIST, "", 200, BOTH),
+        (
+            "POST ",
+            "AAAA</Type><TTL>5</TTL><ResourceRecords><ResourceRecord><Value>2001:db8::3<",
+            200,
+            "",
+        ),
+    ];
+    let settings = "provider=route53\naccess_key=a\nsecret_key=b\nzone_id=Z";
+    assert_eq!(replace_address(settings, script), Ok(Vec::new()));
+}
+
+#[test]
+fn hetzner_assigns_a_floating_ip_only_if_it_leads_elsewhere() {
+    const LIST: (&str, &str, u16, &str) = (
+        "GET /floating_ips?page=1&",
+        "",
+        200,
+        r#"{"floating_ips":[{"id":1,"ip":"192.0.2.9","server":7},{"id":2,"ip":"2001:db8::/64","server":null}]}"#,
+    );
+    const DONE: &str = r#"{"action":{"id":8,"status":"success"}}"#;
+    let settings = "provider=hetzner\ntoken=s3cret\nserver_id=7";
+    assert_eq!(assign(settings, "192.0.2.9", &[LIST]), Ok(()));
+    let script = &[LIST, ("POST /floating_ips/2/actions/assign ", r#"{"server":7}"#, 201, DONE)];
+    assert_eq!(assign(settings, "2001:db8::5", script), Ok(()));
+    assert!(assign(settings, "192.0.2.8", &[LIST]).unwrap_err().contains("no floating IP"));
+}
+
+#[test]
+fn aws_takes_an_elastic_ip_from_another_instance() {
+    const LIST: (&str, &str, u16, &str) = (
+        "POST / ",
+        "Action=DescribeAddresses&PublicIp.1=192.0.2.9&Version=2016-11-15",
+        200,
+        "<DescribeAddressesResponse><requestId>1</requestId><addressesSet><item>\
+         <publicIp>192.0.2.9</publicIp><allocationId>eipalloc-1</allocationId>\
+         <instanceId>i-a</instanceId><tagSet/></item></addressesSet></DescribeAddressesResponse>",
+    );
+    const ASSOCIATE: &str = "AllocationId=eipalloc-1&InstanceId=i-b&AllowReassociation=true";
+    const DONE: &str = "<AssociateAddressResponse><return>true</return></AssociateAddressResponse>";
+    let on = |id| format!("provider=aws\naccess_key=a\nsecret_key=b\nregion=r\ninstance_id={id}");
+    assert_eq!(assign(&on("i-a"), "192.0.2.9", &[LIST]), Ok(()));
+    assert_eq!(assign(&on("i-b"), "192.0.2.9", &[LIST, ("POST ", ASSOCIATE, 200, DONE)]), Ok(()));
+
+    let script = &[LIST, ("POST ", ASSOCIATE, 403, "UnauthorizedOperation")];
+    assert!(assign(&on("i-b"), "192.0.2.9", script).unwrap_err().contains("UnauthorizedOperation"));
+}
+
+#[test]
 fn an_update_is_repeated_after_servfail_or_notimp() {
     const SERVFAIL: u8 = 2;
     const NOTIMP: u8 = 4;
@@ -218,6 +347,7 @@ fn mistakes_are_named_without_any_value() {
         ("provider=rfc2136\nserver=a\nkey_name=k\nsecret=s3cret!", "secret is not base64"),
         ("provider=route53\nsecret_key=s3cret", "must be given together"),
         ("provider=command\ncommand=s3cret", "not an absolute path"),
+        ("provider=hetzner\nfailover=s3cret", "must be on or off"),
         ("provider=command\npropagation_delay=s3cret", "is not a duration"),
     ] {
         let error = DnsProvider::parse("example.com", text).unwrap_err();
@@ -282,7 +412,7 @@ async fn a_record_goes_to_the_zone_that_holds_it() {
         ("example.org", "a.example.org", "example.org"),
     ] {
         let mut provider = DnsProvider::parse(configured, &settings).unwrap();
-        provider.find_zone(&Record::new(host, "v".into())).await.unwrap();
+        provider.find_zone(Record::new(host, "v".into()).name()).await.unwrap();
         assert_eq!(provider.zone(), expected, "{host}");
     }
 }

@@ -44,6 +44,8 @@ pub(super) struct RecordSet {
     pub(super) name: String,
     #[serde(rename = "Type")]
     pub(super) kind: String,
+    /// It tells apart the sets of a routing policy.
+    pub(super) set_identifier: Option<String>,
     #[serde(rename = "TTL", default)]
     pub(super) ttl: String,
     #[serde(default)]
