@@ -41,7 +41,12 @@ pub(super) fn second_application(
         let is_other_site = !domains.is_empty()
             && !proposal.domains.is_empty()
             && domains.is_disjoint(&proposal.domains);
-        other.is_guarded() && !is_other_site && is_same_project(release, proposal)
+        // Production may follow its staging, which is `NAME-ENVIRONMENT`.
+        let is_environment = other.name.starts_with(&format!("{}-", application.name));
+        other.is_guarded()
+            && !is_other_site
+            && !is_environment
+            && is_same_project(release, proposal)
     })?;
 
     let (name, first) = (&application.name, &first.name);
@@ -156,7 +161,8 @@ mod tests {
     #[test]
     fn only_a_folder_that_repeats_a_project_is_asked_about() {
         const ASKED: &str = "other-project:store";
-        let cases: [(Edit, &str); 7] = [
+        let cases: [(Edit, &str); 8] = [
+            (|shop, new| (shop.name, new.is_named_by_folder) = ("store-staging".into(), true), ""),
             (|_, _| {}, ""),
             (|_, new| new.is_named_by_folder = true, ASKED),
             (|_, new| (new.is_named_by_folder, new.commit) = (true, None), ASKED),
