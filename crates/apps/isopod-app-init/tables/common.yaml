@@ -2,7 +2,7 @@
 # A program that ignores PORT has its port in its settings, in the default of a flag, or at least in its README.
 - if: &port_is_open and .guessed_port (not .port)
   source: '.*'
-  match: '(?i)(?:\b|_)(?:addr(?:ess)?|bind|listen)\b[^\n\d]{0,40}["'' ](?:localhost|127\.0\.0\.1):(\d{4,5})["''\n]'
+  match: '(?i)\b(?:(?:http|listen|server)_)?(?:addr(?:ess)?|bind|listen)\b[^\n\d]{0,40}["'' ](?:localhost|127\.0\.0\.1):(\d{4,5})["''\n]'
   except: &other_ports '25|443|465|587|1025|2525|3306|5432|5672|6060|6379|9200|11211|27017'
   as: port
   set: {loopback: '{{.path}}'}

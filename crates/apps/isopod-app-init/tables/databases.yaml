@@ -95,23 +95,7 @@
   environment: {RQ_REDIS_URL: 'redis://:${REDIS_PASSWORD:?}@redis:6379/0'}
 
 # An address that is a program's only choice, and not the default of a variable
-- if: and .mongo (not .own_dockerfile)
-  source: &scripts '[\w./-]+\.(?:[cm]?js|py)'
-  match: '[(,=:]\s*["''](mongodb)://(?:\S*@)?(?:localhost|127\.0\.0\.1)[^"'']*["''] *[,;)}\n]'
-  each: true
-  add: &rewritten {local_files: '{{.path}}', local_schemes: '{{.it}}'}
-- if: and .redis (not .own_dockerfile)
-  source: *scripts
-  match: '[(,=:]\s*["''](redis)://(?:\S*@)?(?:localhost|127\.0\.0\.1)[^"'']*["''] *[,;)}\n]'
-  each: true
-  add: *rewritten
-- if: and .sql (not .own_dockerfile)
-  source: *scripts
-  match: '[(,=:]\s*["''](postgres|mysql)[\w+]*://(?:\S*@)?(?:localhost|127\.0\.0\.1)[^"'']*["''] *[,;)}\n]'
-  each: true
-  add: *rewritten
-- {if: and .local_files (eq .language "Node" "Python"), mark: rewrites_addresses, note: 'in the image, {{join .local_files " and "}} read the project''s database from a variable, in place of localhost'}
-- if: and .databases (not .rewrites_addresses)
+- if: .databases
   source: '.*\.(?:[cm]?[jt]s|py|rb|go|rs|php)'
   match: '(?:[(,]|\bur[il]:)\s*["''](?:mongodb|redis|postgres(?:ql)?|mysql)://(?:\S*@)?(?:localhost|127\.0\.0\.1)'
   note: '{{.path}} names a database on localhost: unless a variable of the compose file overrides that, make it read one'

@@ -30,8 +30,8 @@ const DEFAULT_PORT: &str = "8000";
 /// A pattern for the directories that have no project's main program.
 const SIDE_DIRECTORIES: &str =
     r"[._].*|docs?|examples?|samples?|demos?|tests?|e2e|scripts?|tools?|vendor|templates?";
-/// A pattern for the variables whose public example would be a known secret, or turn a guard off.
-const DEVELOPMENT_VARIABLES: &str = "ADMIN|ALLOW|AUTH|CORS|CRED|DEBUG|DEV|DISABLE|ENV|HASH|KEY|MODE|PASS|PEPPER|PIN|PWD|SALT|SECRET|SECURE|SIGN|SKIP|SSL|TEST|TLS|TOKEN|VERIFY";
+/// A pattern for the variables whose public example is neither a secret nor the switch of a guard.
+const PLAIN_VARIABLES: &str = r"\w+_(?:HOST|LANGUAGE|LOCALE|PORT|TIME_?ZONE|TITLE)";
 
 /// The error for a domain if the repository's own Dockerfile does not say where to send its visitors.
 #[derive(Debug, thiserror::Error)]
@@ -163,7 +163,7 @@ fn supply_required_variables(repository: &Repository, facts: &mut Facts) -> Resu
     names.retain(|name| !optional.contains(name));
     let mut defaults = facts.lists.remove("defaults").unwrap_or_default();
 
-    let is_for_development = pattern(DEVELOPMENT_VARIABLES);
+    let is_plain = whole(PLAIN_VARIABLES);
     let mut placeholders = Vec::new();
     let mut missing = Vec::new();
     for name in names {
@@ -174,8 +174,8 @@ fn supply_required_variables(repository: &Repository, facts: &mut Facts) -> Resu
         if is_set {
             continue;
         }
-        let line = pattern(&format!(r#"(?m)^{name} *= *["']?([\w./@-]*)["']? *$"#));
-        match line.captures(&examples).filter(|_| !is_for_development.is_match(&name)) {
+        let line = pattern(&format!(r#"(?m)^{name} *= *["']?([\w./@-]+)["']? *$"#));
+        match line.captures(&examples).filter(|_| is_plain.is_match(&name)) {
             Some(parts) => {
                 placeholders.push(format!("{name}={}", &parts[1]));
                 defaults.push(format!("{name}={}", &parts[1]));

@@ -111,8 +111,7 @@ pub(super) const UNKNOWN: Language = Language {
 pub const DATABASES: [&str; 5] = ["postgres", "mysql", "mariadb", "mongo", "redis"];
 
 /// The templates that rules and other templates refer to by name.
-pub(super) const PARTS: [(&str, &str); 17] = [
-    ("addresses", table!("parts/addresses.Dockerfile")),
+pub(super) const PARTS: [(&str, &str); 16] = [
     ("assets", table!("parts/assets.Dockerfile")),
     ("compose", table!("parts/compose.yaml")),
     ("django", table!("parts/production_settings.py")),

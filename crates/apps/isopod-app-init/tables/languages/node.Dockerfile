@@ -7,9 +7,6 @@ ENV NEXT_TELEMETRY_DISABLED=1
 ENV PUBLIC_URL=/
 {{end}}
 {{part "javascript"}}
-{{if .rewrites_addresses}}
-{{part "addresses"}}
-{{end}}
 {{if .prisma}}
 RUN DATABASE_URL={{.prisma}}://build npx prisma generate
 {{end}}

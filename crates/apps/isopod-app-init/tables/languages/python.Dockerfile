@@ -42,9 +42,6 @@ FROM python:{{.version}}-slim
 COPY --from=build /opt/venv /opt/venv
 COPY --chown=app:app . .
 USER app
-{{if .rewrites_addresses}}
-{{part "addresses"}}
-{{end}}
 # Only the proxy and the project's own services reach the container.
 ENV PATH=/opt/venv/bin:$PATH PYTHONUNBUFFERED=1 FORWARDED_ALLOW_IPS=*
 {{if .python_path}}

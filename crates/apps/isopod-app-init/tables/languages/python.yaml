@@ -1,12 +1,6 @@
 - {file: '\.python-version|runtime\.txt', match: '(?m)^(?:python-)?(3\.\d+)', as: version}
 - {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^python[ ="]+(3\.\d+)', as: version}
 - {file: Pipfile, key: /requires/python_version, match: '^(3\.\d+)', as: version}
-# A lock file lists the wheels that there were in its time.
-- {file: &locks '(?:poetry|uv)\.lock', match: '-cp31[3-9]-cp', mark: has_new_wheels}
-- {if: not .has_new_wheels, file: *locks, match: '-cp312-cp', set: {version: '3.12'}}
-- {if: not .has_new_wheels, file: *locks, match: '-cp311-cp', set: {version: '3.11'}}
-- {if: not .has_new_wheels, file: *locks, match: '-cp310-cp', set: {version: '3.10'}}
-- {if: not .has_new_wheels, file: *locks, match: '-cp3[7-9]-cp', set: {version: '3.9'}}
 - {file: 'pyproject\.toml', key: /project/requires-python, choose: &versions {version: ['3.13', '3.12', '3.14', '3.11', '3.10', '3.9']}}
 - {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
 # These releases import modules that later ones of Python or setuptools have dropped.
@@ -153,13 +147,8 @@
     migrate: >-
       python -c 'import {{.wsgi_module}} as m; app = m.{{.it}}; app.app_context().push();
       db = app.extensions.get("sqlalchemy"); db and getattr(db, "db", db).create_all()'
-- if: and .wsgi (not (or .django .migrate))
-  file: *modules
-  match: '__name__ == .__main__.:(?:\n.*){0,4}?\n +((?:create|init|initialize|setup)_(?:database|db|tables?))\(\)'
-  mark: creates_tables
-  set: {migrate: 'python -c ''import {{module .path}} as m; app = getattr(m, "app", 0); hasattr(app, "app_context") and app.app_context().push(); m.{{.it}}()'''}
 # An SQLite file may be outside the volumes, where a job's work would be lost.
-- {if: and .migrate .web (not .migrates_at_start) (or .unknown_sqlite .wsgi_module .creates_tables), replace: {web: '{{.migrate}} && {{.web}}'}, mark: migrates_at_start}
+- {if: and .migrate .web (not .migrates_at_start) (or .unknown_sqlite .wsgi_module), replace: {web: '{{.migrate}} && {{.web}}'}, mark: migrates_at_start}
 - {if: and .migrate (not .migrates_at_start), set: {release: '{{.migrate}}'}}
 
 # A server that the commands need and the dependencies lack

@@ -30,6 +30,6 @@ fi
 if grep -q ":$(printf %04X {{.inner_port}}) [0:]* 0A" /proc/net/tcp; then host=127.0.0.1; else host='[::1]'; fi
 [ "$ports" -eq 2 ] && exec socat - "TCP:$host:{{.inner_port}}"
 END
-ENTRYPOINT ["sh", "-c", "socat TCP-LISTEN:{{.port}},fork,reuseaddr,backlog=512 EXEC:'sh /relay.sh',nofork & exec \"$@\"", "relay"]
+ENTRYPOINT ["sh", "-c", "rm -f /tmp/relay-closed; socat TCP-LISTEN:{{.port}},fork,reuseaddr,backlog=512 EXEC:'sh /relay.sh',nofork & exec \"$@\"", "relay"]
 {{end}}
 CMD {{exec (or .web (index .services 0).command)}}

@@ -424,7 +424,7 @@ fn variables_get_the_names_that_the_source_reads() {
         "redis",
         "connect({url: 'redis://127.0.0.1'})",
         "redis web",
-        &["lib/a.js read the project's database", "process.env.REDIS_URL"],
+        &["lib/a.js names a database"],
     );
 
     let settings = "A = ['django.contrib.staticfiles', config('DEBUG'), os.environ['DB_PASSWORD']]";
@@ -615,6 +615,7 @@ fn an_address_in_flags_or_settings_is_found() {
     let go = |source| [("go.mod", ""), ("main.go", "func main() {}"), ("a.go", source)];
     let flag = r#"flag.StringVar(&it.bind, "bind", "127.0.0.1:7001")"#;
     check(&go(flag), "web", &["TCP:$host:7001"]);
+    check(&go(r#"grpc_addr = "localhost:50051""#), "web", &["!50051"]);
     check(&go(r#"Getenv("PORT"); Run("localhost:" + port)"#), "web", &["TCP:$host:8080"]);
 
     let rust = |source| [("Cargo.toml", "[package]\nname = 'a'"), ("src/main.rs", source)];
@@ -627,8 +628,9 @@ fn an_address_in_flags_or_settings_is_found() {
 fn a_required_variable_gets_its_example_unless_that_is_a_secret() {
     let settings = "A = ['django.contrib.staticfiles']\nB = config('MAIL_PORT', cast=int)\n\
                     C = os.environ['MAIL_PASSWORD']\nD = config('TITLE', default='')\n\
-                    os.environ['TZ'] = 'UTC'\nif 'DSN' in os.environ: E = os.environ['DSN']";
-    let examples = "MAIL_PORT=25\nMAIL_PASSWORD=public\nTITLE=Example";
+                    os.environ['TZ'] = 'UTC'\nif 'DSN' in os.environ: E = os.environ['DSN']\n\
+                    F = os.environ['INVITE_CODE']";
+    let examples = "MAIL_PORT=25\nMAIL_PASSWORD=public\nTITLE=Example\nINVITE_CODE=public";
     let files =
         [("requirements.txt", ""), ("shop/settings.py", settings), (".env.example", examples)];
     check(
@@ -637,7 +639,7 @@ fn a_required_variable_gets_its_example_unless_that_is_a_secret() {
         &[
             "ENV MAIL_PORT=25\n",
             "MAIL_PASSWORD=0 ",
-            "default for MAIL_PASSWORD:",
+            "default for MAIL_PASSWORD, INVITE_CODE:",
             "!=public",
             "!TZ",
             "!DSN",
@@ -684,11 +686,12 @@ fn the_start_has_what_it_needs_on_the_authors_machine() {
         "web",
         &["node:10-slim", "npm ci || npm ci --legacy-peer-deps", "!prune"],
     );
+    // Such a function often drops its tables first.
     let script = "app = Flask()\nif __name__ == '__main__':\n    init_db()\n    app.run()";
     check(
         &[("requirements.txt", "flask"), ("server/app.py", script)],
         "web",
-        &["PYTHONPATH=/app/server", "import server.app as m", "m.init_db()"],
+        &["PYTHONPATH=/app/server", "!init_db"],
     );
     check(
         &[DJANGO, &[("requirements.txt", "django-heroku")]].concat(),
@@ -726,10 +729,9 @@ fn the_server_among_several_programs_is_started() {
 
 #[test]
 fn settings_of_another_time_or_host_are_honoured() {
-    let poetry = ("pyproject.toml", "[tool.poetry.dependencies]\npython = '^3.8'\nflask = '*'");
-    for (wheels, image) in [("a-cp39-cp39 a-cp311-cp311", ":3.11-"), ("a-cp37-abi3", ":3.13-")] {
-        check(&[poetry, ("poetry.lock", wheels), ("app.py", "app = Flask()")], "web", &[image]);
-    }
+    let poetry = ("pyproject.toml", "[tool.poetry.dependencies]\npython = '~3.10'\nflask = '*'");
+    let lock = ("poetry.lock", "a-cp310-cp310 a-cp312-cp312");
+    check(&[poetry, lock, ("app.py", "app = Flask()")], "web", &[":3.10-"]);
     let vite = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}"#;
     let files = [("package.json", vite), ("vite.config.js", "{base: '/shop/'}")];
     check(&files, "web", &["npm run build -- --base=/"]);

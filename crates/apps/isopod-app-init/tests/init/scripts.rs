@@ -50,26 +50,6 @@ fn the_relay_serves_only_a_program_with_one_port() {
 }
 
 #[test]
-fn a_database_on_localhost_becomes_the_projects() {
-    let source = "connect('mongodb://localhost/a', {url: \"redis://127.0.0.1:6379\"});\n\
-                  a = 'mongodb://me:pw@localhost:27017/a'\r\n\
-                  b = 'mongodb://localhost/' + name, c = 'mongodb://db.test/a';\n";
-    let (directory, script) = generate(&[MANIFEST, ("db.js", source)], "step.\nRUN ", "\nRUN ");
-    run(&directory, &script).expect("success");
-    let expected = "connect(process.env.MONGODB_URI, {url: process.env.REDIS_URL});\n\
-                    a = process.env.MONGODB_URI\r\n\
-                    b = 'mongodb://localhost/' + name, c = 'mongodb://db.test/a';\n";
-    assert_eq!(directory.read("db.js"), expected);
-
-    let source = "app = Flask()\nURI = 'postgresql+psycopg2://me:pw@localhost/a'\n";
-    let files = [("requirements.txt", "flask\npsycopg2"), ("app.py", source)];
-    let (directory, script) = generate(&files, "step.\nRUN ", "\n# ");
-    run(&directory, &script).expect("success");
-    let expected = "app = Flask()\nURI = __import__('os').getenv('DATABASE_URL')\n";
-    assert_eq!(directory.read("app.py"), expected);
-}
-
-#[test]
 fn packages_that_were_frozen_on_windows_are_dropped() {
     let text = "flask==3.0.0\r\npywin32==306\r\nredis==5.0.0\r\n";
     let files = [("requirements.txt", text), ("app.py", "app = Flask()")];
