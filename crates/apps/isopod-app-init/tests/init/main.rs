@@ -2,6 +2,7 @@
 
 mod add;
 mod heroku;
+mod inference;
 mod languages;
 #[cfg(target_os = "linux")]
 mod scripts;

@@ -1,5 +1,6 @@
 //! The expectations of the Gateway API's conformance profile GATEWAY-HTTP, and the cases that must
 //! fail closed.
+// Long: each case is a few lines on the one `World`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
