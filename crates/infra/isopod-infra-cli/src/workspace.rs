@@ -75,7 +75,8 @@ pub(crate) fn select(mut session: Session, create: bool) -> Outcome {
             .transpose()?;
         let stored = session.lock_and_load(&mut store, "workspace")?;
         // The listing may have missed it, or another run has created it since.
-        if (create || seed.is_some()) && !stored.lineage.is_empty() {
+        let has_state = !stored.lineage.is_empty() || !stored.same_contents(&State::default());
+        if has_state && (create || seed.is_some()) {
             return already_exists();
         }
         let mut state = seed.unwrap_or(stored);

@@ -457,9 +457,19 @@ fn a_new_workspace_replaces_none_that_is_not_listed() {
     }
 
     project.write("other.tfstate", r#"{"version": 4, "serial": 1, "lineage": "other"}"#);
-    let output = cloud.run(&project, "workspace new -state=other.tfstate prod", &KEYS);
-    assert!(output.stderr.contains("already exists"), "{}", output.stderr);
-    assert_eq!(cloud.ok(&project, "state list"), "terraform_data.a\n");
+    let mut state: Json = serde_json::from_str(&cloud.ok(&project, "state pull")).unwrap();
+    state["lineage"] = json!("");
+    let objects = || cloud.services.lock().unwrap().objects.clone();
+    let key = "env:/without-lineage/app".to_owned();
+    cloud.services.lock().unwrap().objects.insert(key, state.to_string().into());
+
+    let before = objects();
+    for name in ["prod", "without-lineage"] {
+        let arguments = format!("workspace new -state=other.tfstate {name}");
+        let output = cloud.run(&project, &arguments, &KEYS);
+        assert!(output.stderr.contains("already exists"), "{name}: {}", output.stderr);
+    }
+    assert_eq!(objects(), before);
 }
 
 #[test]
