@@ -34,7 +34,7 @@ pub(crate) async fn losses(
 }
 
 /// Returns the losses of the pods on a node that `counts`, each with its project.
-pub async fn on_node(
+pub(crate) async fn on_node(
     client: &Client,
     node: &str,
     counts: impl Fn(&Value) -> bool,

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
-use isopod_app_cluster::backups::unmounted_data;
 use isopod_app_cluster::trash::FORMER_NAME;
 use isopod_kube_client::{Discovery, Object, Query, Resource};
 use isopod_restic::{Content, Part};
@@ -210,9 +209,6 @@ impl Inventory {
         if let Some(node) = &own_node {
             self.add_data_locations(cluster, node)?;
             self.add_idle_binds(node);
-            if is_server && is_whole {
-                self.add_pod_layers(cluster, &node.metadata.name)?;
-            }
         }
 
         self.manifest.cluster = Some(manifest::Cluster {
@@ -224,16 +220,6 @@ impl Inventory {
             pod_images,
             ..manifest::Cluster::default()
         });
-        Ok(())
-    }
-
-    /// Adds a gap for the data that a project's pods have outside any volume, unless they dump it.
-    fn add_pod_layers(&mut self, cluster: &Cluster, node: &str) -> Result<()> {
-        let has_no_dump = |pod: &Value| pod.annotation(COMMAND_KEY).is_none();
-        let found = cluster.run(unmounted_data(&cluster.client, node, has_no_dump))?;
-        for (project, loss) in found {
-            self.add_layer(&project, &loss.text);
-        }
         Ok(())
     }
 

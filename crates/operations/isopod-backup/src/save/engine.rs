@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use isopod_app_service::data_in_layer;
-use isopod_client::api::apps::Lookup;
-use isopod_docker_types::{ContainerInspect, ContainerSummary, Filters, Volume};
+use isopod_docker_types::{ContainerInspect, Filters, Volume};
 
 use super::inventory::Inventory;
 use super::units::Scope;
@@ -53,9 +51,6 @@ impl Inventory {
                     .extend(unnamed_volumes(&container).map(|mount| mount.name.clone()));
             }
             if self.is_in_scope(&container.config.labels) {
-                if is_whole {
-                    self.add_layer_of(engine, &summary)?;
-                }
                 self.add_container(engine, container);
             }
         }
@@ -65,34 +60,6 @@ impl Inventory {
             transient_volumes.remove(&mount.name);
         }
         Ok(transient_volumes)
-    }
-
-    /// Adds a gap for the data that a server's application has outside any volume, unless it dumps that.
-    fn add_layer_of(&mut self, engine: &Engine, container: &ContainerSummary) -> Result<()> {
-        let labels = &container.labels;
-        let is_service = !is_one_off(labels) && !labels.contains_key(COMMAND_KEY);
-        let Some(project) = labels.get(PROJECT_LABEL).filter(|_| is_service) else { return Ok(()) };
-        // A record that cannot be read is a gap of its own.
-        let record = engine.run(engine.client.apps().find(project));
-        if !matches!(record, Ok(Lookup::Known(it)) if it.is_guarded()) {
-            return Ok(());
-        }
-
-        let data = engine.run(data_in_layer(&engine.client, container))?;
-        if !data.is_empty() {
-            let paths = Vec::from_iter(data.iter().map(|it| it.display().to_string())).join(", ");
-            let name = container.names.first().map_or("", |it| it.trim_start_matches('/'));
-            self.add_layer(project, &format!("{name} has {paths} in no volume: mount one there"));
-        }
-        Ok(())
-    }
-
-    /// Adds the gap of a project's data outside its volumes, unless that is excluded.
-    pub(super) fn add_layer(&mut self, project: &str, reason: &str) {
-        let name = format!("layer/{project}");
-        if !self.is_excluded(&name) {
-            self.add_gap(&name, reason);
-        }
     }
 
     /// Adds the user-defined local networks that are in scope, or that a saved container is on.
