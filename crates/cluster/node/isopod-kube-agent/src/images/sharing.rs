@@ -181,8 +181,8 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     take_best(agent, peers, reference, offers, own).await
 }
 
-/// Fails if the name is a build's, and a trusted one of the `expected` nodes has not answered. The cluster
-/// has not lost that node, and it may have a newer build.
+/// Fails if the name is a build's, and a trusted one of the `expected` nodes has not answered. That node
+/// is ready, and it may have a newer build.
 fn check_none_is_silent(
     reference: &str,
     expected: &[Arc<Node>],
@@ -196,7 +196,10 @@ fn check_none_is_silent(
     }
     let has_answered =
         |name: &str| lacking.contains(&name) || offers.iter().any(|it| it.node.name() == name);
-    let silent = expected.iter().find(|node| is_trusted(node) && !has_answered(node.name()));
+    let is_ready = |node: &Node| node.status.conditions.is_true(ConditionType::Ready);
+    let silent = expected
+        .iter()
+        .find(|node| is_trusted(node) && is_ready(node) && !has_answered(node.name()));
     silent.map_or(Ok(()), |node| Err(Error::Unanswered(node.name().to_owned())))
 }
 
