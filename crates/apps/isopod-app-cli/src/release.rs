@@ -124,8 +124,11 @@ impl<'a> Draft<'a> {
     }
 
     /// Lets the server look for conflicts, before anything is built.
-    pub(super) async fn check(&self) -> Result<()> {
-        self.submit(true).await
+    pub(super) async fn check(&mut self, planned_builds: Vec<String>) -> Result<()> {
+        self.model.planned_builds = planned_builds;
+        let checked = self.submit(true).await;
+        self.model.planned_builds.clear();
+        checked
     }
 
     /// Sends the files of `services`, whose images the engine has by now, and releases them.

@@ -513,7 +513,7 @@ async fn run_on_engine(
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
     let release_origin = (mode == Mode::Release || is_guarded).then_some(origin);
-    let draft = is_owned
+    let mut draft = is_owned
         .then(|| Draft::new(&session, loaded, release_origin, &executor, &options, &flags))
         .transpose()?;
     let is_release = mode == Mode::Release && !options.no_start;
@@ -521,10 +521,6 @@ async fn run_on_engine(
     // Everything that can be checked is, before the first build.
     check_safeguards(&flags, is_owned, is_release && !is_attached)?;
     routes::check(project)?;
-    match draft.as_ref().filter(|_| is_release || is_guarded) {
-        Some(draft) => draft.check().await?,
-        None => routes::check_domains(&session.client, project).await?,
-    }
     let promoted = match origin.upload().and_then(|upload| upload.promotion.as_ref()) {
         Some(promotion) => {
             promote::pin(&session, promotion, &to_run(project, &options), project).await?
@@ -532,6 +528,21 @@ async fn run_on_engine(
         None => BTreeMap::new(),
     };
     executor.supervision.image_ids.extend(promoted.clone());
+    match draft.as_mut().filter(|_| is_release || is_guarded) {
+        Some(draft) => {
+            let services = to_run(project, &options);
+            let mut builds = planned_builds(&executor, &services, &flags).await?;
+            // A promoted image gets its name too.
+            for (name, id) in &promoted {
+                let image = project.image_of(&project.services[name]);
+                if !session.client.images().inspect(&image).await.is_ok_and(|it| it.id == *id) {
+                    builds.push(name.clone());
+                }
+            }
+            draft.check(builds).await?;
+        }
+        None => routes::check_domains(&session.client, project).await?,
+    }
     if flags.on("dry-run") {
         return dry_run(&executor, project, &options, &flags, mode).await;
     }
@@ -605,6 +616,23 @@ async fn run_on_engine(
         reported => reported?,
     }
     Ok(0)
+}
+
+/// Returns the services whose images will be built.
+async fn planned_builds<'a>(
+    executor: &Executor<'a>,
+    services: &[&'a Service],
+    flags: &Parsed,
+) -> Result<Vec<String>> {
+    // A plan that fails does so again after the review, whose message is the better one.
+    let Ok(actions) = plan_images(executor, services, &image_options(flags)?).await else {
+        return Ok(services.iter().map(|it| it.name.clone()).collect());
+    };
+    let built = actions.into_iter().filter_map(|action| match action {
+        ImageAction::Build(service) | ImageAction::PullOrBuild(service) => Some(service),
+        ImageAction::Pull(..) => None,
+    });
+    Ok(built.map(|service| service.name.clone()).collect())
 }
 
 /// Stores the registry logins that `--accept` names. This release pulls with the user's own anyway.

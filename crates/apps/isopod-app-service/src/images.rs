@@ -8,17 +8,18 @@ use isopod_client::{Client, ClientError};
 use isopod_compose::{Project, labels};
 use isopod_docker_types::ImageInspect;
 
-/// Returns the names that a project builds, unless it has built their present image. Each has that
-/// image's ID, if there is one.
+/// Returns the names that the builds of `services` give, unless the project has built their present image.
+/// Each has that image's ID, if there is one.
 ///
 /// # Errors
 /// The engine does not answer.
 pub async fn claimed_images(
     engine: &Client,
     project: &Project,
+    services: &[String],
 ) -> Result<BTreeMap<String, Option<String>>, ClientError> {
     let mut claimed = BTreeMap::new();
-    for name in built_images(project) {
+    for name in built_images(project, |name| services.contains(name)) {
         let present = optional(engine.images().inspect(&name).await)?;
         let builder =
             present.as_ref().and_then(|it| it.config.as_ref()?.labels.get(labels::PROJECT));
@@ -33,11 +34,12 @@ pub async fn claimed_images(
 #[must_use]
 pub fn pulled_images(project: &Project) -> BTreeSet<String> {
     let all = BTreeSet::from_iter(project.services.values().map(|it| project.image_of(it)));
-    &all - &built_images(project)
+    &all - &built_images(project, |_| true)
 }
 
-fn built_images(project: &Project) -> BTreeSet<String> {
-    let built = project.services.values().filter(|service| service.at("build").is_some());
+fn built_images(project: &Project, is_meant: impl Fn(&String) -> bool) -> BTreeSet<String> {
+    let built =
+        project.services.values().filter(|it| it.at("build").is_some() && is_meant(&it.name));
     built.flat_map(|it| it.words("build.tags").into_iter().chain([project.image_of(it)])).collect()
 }
 

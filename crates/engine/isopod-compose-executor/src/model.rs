@@ -31,6 +31,9 @@ pub struct Model {
     pub default_environment: Vec<String>,
     /// The services, by name.
     pub services: BTreeMap<String, ServiceModel>,
+    /// In the check before a release: the services whose images are about to get their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub planned_builds: Vec<String>,
 }
 
 /// One service of a [`Model`].

@@ -69,8 +69,10 @@ impl Review {
             ..Proposal::default()
         };
         let engine = Engine::of(&request.address)?;
-        if connection.node.is_some() && engine.is_there() {
-            proposal.claimed_images = claimed_images(&engine.client, project).await?;
+        let is_promoted = request.provenance.upload().is_some_and(|it| it.promotion.is_some());
+        if request.builds && !is_promoted && connection.node.is_some() && engine.is_there() {
+            let services = Vec::from_iter(project.services.keys().cloned());
+            proposal.claimed_images = claimed_images(&engine.client, project, &services).await?;
         }
         if proposal.concerns_neighbours(&application) {
             present.neighbours = neighbours(connection, &engine).await?;

@@ -99,7 +99,8 @@ impl Worker<'_> {
             private_sources: private_sources(&submission.inventory),
             installers: exposure::open_installers(&project)?,
             pulled_images: pulled_images(written),
-            claimed_images: claimed_images(self.engine.client, written).await?,
+            claimed_images: claimed_images(self.engine.client, written, &goal.model.planned_builds)
+                .await?,
             // A push names its application, and the folder is named after that.
             is_named_by_folder: submission.inventory.is_remote
                 && submission.source.as_ref().is_some_and(is_named_by_folder),

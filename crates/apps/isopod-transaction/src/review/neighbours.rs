@@ -74,16 +74,16 @@ fn is_same_project(release: &Release, proposal: &Proposal) -> bool {
         commit.as_ref().map(|it| it.root.clone()).filter(|it| !it.is_empty())
     };
     let mut services = release.services.keys();
-    if let (Some(old), Some(new)) = (root(&release.commit), root(&proposal.commit)) {
-        return old == new && services.any(|name| proposal.services.contains(name));
-    }
+    let is_related = match (root(&release.commit), root(&proposal.commit)) {
+        (Some(old), Some(new)) => old == new && services.any(|it| proposal.services.contains(it)),
+        // Without a history, one service of the same name says too little.
+        _ => proposal.services.len() > 1 && services.eq(&proposal.services),
+    };
 
-    // Without a history, one service of the same name says too little.
+    // One repository may hold several projects, each with its `db`.
     let has_image =
         |image: &String| release.services.values().any(|it| split(&it.image).0 == split(image).0);
-    proposal.services.len() > 1
-        && services.eq(&proposal.services)
-        && proposal.pulled_images.iter().all(has_image)
+    is_related && proposal.pulled_images.iter().all(has_image)
 }
 
 /// Reports whether a release's `image` came from `name`, which has the image `id` now. A cluster's
@@ -168,7 +168,7 @@ mod tests {
             (|_, new| (new.is_named_by_folder, new.commit) = (true, None), ASKED),
             (
                 |_, new| {
-                    (new.is_named_by_folder, new.commit) = (true, None);
+                    new.is_named_by_folder = true;
                     new.pulled_images.insert("gitea".into());
                 },
                 "",

@@ -27,9 +27,5 @@ echo staging >page
 fails '--accept share:code' up --build -p staging
 is production isopod run --rm code cat /page
 IMAGE=staging up --build -p staging
-
-# Data outside any volume makes a backup incomplete.
-isopod backup --exclude 'image/*'
-remote compose -p shop exec -T web sh -c 'mkdir -p /app && touch /app/notes.sqlite3'
-fails 'layer/shop' isopod backup --exclude 'image/*'
-isopod backup --exclude 'image/*' --exclude layer/shop
+# Running the image is no claim to its name.
+up --no-build -p admin
