@@ -469,13 +469,12 @@ impl Worker {
         let mut report = self.outcome.report.clone();
         let hang = self.is_disk_hanging.then(|| HANG_PROBLEM.to_owned());
         report.problem = hang.or(failure).or(report.problem);
+        report.is_failing |= self.is_disk_hanging;
         if group.primary() != self.name() {
             report.is_failing |= self.failing_at.is_some_and(|it| it.elapsed() < FAILURE_MEMORY);
         } else if report.is_failing {
             self.failing_at = Some(Instant::now());
         }
-        // A hang is not remembered: it does not move with the blocks, and the other disk may be next.
-        report.is_failing |= self.is_disk_hanging;
         report.is_complete = self.is_complete(&record);
         if record.is_deleted && !super::may_exist(&self.image.directory) {
             record.reports.remove(self.name());
