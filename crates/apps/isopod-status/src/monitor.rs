@@ -94,9 +94,13 @@ impl Findings {
         problems
     }
 
-    /// Returns whether the part `backup` has no fault.
+    /// Returns whether the part `backup` has no fault but an application's data outside its volumes.
     pub fn has_good_backup(&self) -> bool {
-        self.0.iter().any(|it| it.part == "backup" && it.state == State::Running)
+        let is_good = |report: &Report| {
+            matches!(report.state, State::Running | State::Degraded)
+                && report.faults.iter().all(|it| it.key.starts_with(outlook::UNSAVED_DATA))
+        };
+        self.0.iter().any(|it| it.part == "backup" && is_good(it))
     }
 
     /// Notes the findings in a ledger, and returns the changes that have lasted for `hold_s`.

@@ -26,6 +26,8 @@ const BACKUP_FORMAT: u32 = 1;
 /// The default of the backup's `max-age`, which earlier releases did not record.
 const BACKUP_AGE_MAX_S: u64 = 48 * 60 * 60;
 const LATE_BACKUP: &str = "late";
+/// The start of the key of a service's data that no backup has. The backup itself is good.
+pub(crate) const UNSAVED_DATA: &str = "data of ";
 
 /// A file system, by a directory on it.
 struct Disk<'a> {
@@ -139,6 +141,15 @@ struct BackupRecord {
     running: Option<Run>,
     last_verification: Option<Run>,
     max_age_seconds: Option<u64>,
+    unsaved: Vec<Unsaved>,
+}
+
+/// The data that the last backup has found outside the volumes of a service.
+#[derive(Debug, Deserialize)]
+struct Unsaved {
+    project: String,
+    service: String,
+    message: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -208,7 +219,8 @@ pub(crate) fn failed_backup(client: &Client, info: &Value) -> Option<Fault> {
     if !is_local || Path::new(info["DockerRootDir"].as_str()?) != data_root() {
         return None;
     }
-    backup()?.faults.into_iter().find(|fault| fault.key != LATE_BACKUP)
+    let mut faults = backup()?.faults.into_iter();
+    faults.find(|fault| fault.key != LATE_BACKUP && !fault.key.starts_with(UNSAVED_DATA))
 }
 
 fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result<Report> {
@@ -251,6 +263,11 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
         let advice = "check its schedule, or raise max-age where you have set the schedule";
         let line = format!("the last complete backup was {}: {advice}", when(run));
         faults.push(Fault::new(LATE_BACKUP, line).of_incident("backup"));
+    }
+
+    for Unsaved { project, service, message } in record.unsaved {
+        let fault = Fault::new(format!("{UNSAVED_DATA}{project}/{service}"), message);
+        faults.push(fault.of_incident(format!("{UNSAVED_DATA}{project}")));
     }
     Ok(Report::running("backup", summary, faults, details))
 }

@@ -40,7 +40,7 @@ pub(crate) const SAVE_FLAGS: &[Flag] = &[
     list(
         "exclude",
         ' ',
-        "Leave out volume/NAME, claim/NAMESPACE/NAME, image/NAME, dump/NAME, kind/NAME, /PATH or cluster; * matches any text",
+        "Leave out volume/NAME, claim/NAMESPACE/NAME, image/NAME, dump/NAME, kind/NAME, layer/PROJECT, /PATH or cluster; * matches any text",
     ),
     list(
         "exclude-files",

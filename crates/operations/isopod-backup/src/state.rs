@@ -57,6 +57,16 @@ struct Status {
     last_verification: Option<Verification>,
     /// The age at which the last success is late, or 0 for never.
     max_age_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    unsaved: BTreeSet<Unsaved>,
+}
+
+/// The data that the last backup has found outside the volumes of a service.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Unsaved {
+    pub(crate) project: String,
+    pub(crate) service: String,
+    pub(crate) message: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -242,6 +252,10 @@ impl State {
         self.update(|status| status.running = Some(running));
     }
 
+    pub(crate) fn record_unsaved(&self, unsaved: BTreeSet<Unsaved>) {
+        self.update(|status| status.unsaved = unsaved);
+    }
+
     pub(crate) fn record_success(
         &self,
         repository: String,
@@ -258,6 +272,7 @@ impl State {
                 last_success,
                 last_verification,
                 max_age_seconds,
+                unsaved: std::mem::take(&mut status.unsaved),
                 ..Status::default()
             };
         });

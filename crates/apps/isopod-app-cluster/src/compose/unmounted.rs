@@ -20,6 +20,8 @@ use crate::logs::ask_node;
 
 /// The time in which a node answers again, or the cluster finds it lost.
 const NODE_PATIENCE: Duration = Duration::from_secs(60);
+const PARALLEL_PODS: usize = 8;
+const RUNNING: &str = "status.phase=Running";
 
 /// Returns the losses of ending the pods that a query selects. A preview has none.
 pub(crate) async fn losses(
@@ -54,6 +56,39 @@ pub(crate) async fn on_node(
         all.extend(losses_among(client, pods).await?.into_iter().map(|it| (project.clone(), it)));
     }
     Ok(all)
+}
+
+/// Returns the data of each running pod that `counts`, with its project and its service. A preview has
+/// none, and a pod whose node does not say is a warning.
+///
+/// # Errors
+/// The pods cannot be listed.
+pub async fn in_cluster(
+    client: &Client,
+    counts: impl Fn(&Value) -> bool,
+) -> Result<Vec<(String, String, BTreeSet<PathBuf>)>> {
+    let query = Query { labels: PROJECT_LABEL.into(), ..Query::with_fields(RUNNING.to_owned()) };
+    let label = |pod: &Value, key| pod.label(key).unwrap_or_default().to_owned();
+    let mut pods = client.list(&Resource::PODS, &query).await?;
+    pods.retain(|pod| counts(pod) && parent_of(&label(pod, PROJECT_LABEL)).is_none());
+
+    let mut found = Vec::new();
+    for some in pods.chunks(PARALLEL_PODS) {
+        let answers = join_all(some.iter().map(|pod| data_of(client, pod))).await;
+        for (pod, answer) in some.iter().zip(answers) {
+            match answer {
+                Ok(data) => {
+                    found.push((label(pod, PROJECT_LABEL), label(pod, WORKLOAD_LABEL), data))
+                }
+                Err(error) => warn_of_unknown(pod, &error),
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn warn_of_unknown(pod: &Value, error: &anyhow::Error) {
+    warn(format!("cannot look for data outside the volumes of {}: {error:#}", pod.name()));
 }
 
 async fn losses_among(client: &Client, mut pods: Vec<Value>) -> Result<BTreeSet<Loss>> {
@@ -113,7 +148,7 @@ async fn examine(client: &Client, pod: &Value) -> Result<BTreeSet<PathBuf>> {
         if matches!(code, Some(403 | 404))
             || is_lost(client, pod["spec"]["nodeName"].text()).await?
         {
-            warn(format!("cannot look for data outside the volumes of {}: {error:#}", pod.name()));
+            warn_of_unknown(pod, &error);
             return Ok(BTreeSet::new());
         }
         if began.elapsed() > NODE_PATIENCE {

@@ -10,8 +10,8 @@ use isopod_client::api::apps::{ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE, L
 
 use super::nodes::Elsewhere;
 use super::pod_binds::DeclaredBind;
-use super::units;
 use super::writers::BindSources;
+use super::{layers, units};
 use crate::cluster::Cluster;
 use crate::engine::{Engine, is_system_path, resolved};
 use crate::hooks::{COMMAND_KEY, parse_command};
@@ -490,7 +490,9 @@ impl Inventory {
 
     fn warn_of_unused_patterns(&self) {
         let is_unused = |pattern: &&String| {
-            !self.used_patterns.contains(*pattern) && !pattern.starts_with(KIND_PREFIX)
+            let is_for_later =
+                [KIND_PREFIX, layers::PREFIX].iter().any(|it| pattern.starts_with(it));
+            !self.used_patterns.contains(*pattern) && !is_for_later
         };
         for pattern in self.patterns.iter().filter(is_unused) {
             warn(format!("--exclude {pattern} matches nothing on this machine"));

@@ -8,6 +8,7 @@ mod estimate;
 mod images;
 mod instant;
 pub(crate) mod inventory;
+mod layers;
 mod locks;
 mod losses;
 mod nodes;
@@ -110,6 +111,7 @@ fn dry_run(settings: &Settings) -> Result<()> {
         say(format!("Would need another node's backup of {}", item.name));
     }
     estimate::print(settings, &engine, &inventory)?;
+    layers::report(settings, &engine);
     gaps.extend(inventory.manifest.gaps);
     fail_on_gaps("the backup would be", &gaps)
 }
@@ -157,6 +159,9 @@ fn run(settings: &Settings, state: &State) -> Result<String> {
             id.clone(),
             settings.max_age,
         );
+    }
+    if let Some(unsaved) = layers::report(settings, &engine) {
+        state.record_unsaved(unsaved);
     }
     let pruned = apply_retention(settings, &repository, &snapshot.id(), &relayed);
     fail_on_gaps(&format!("backup {id} is"), &gaps)?;

@@ -18,6 +18,7 @@ use isopod_kube_types::core::{LocalObjectReference, Secret, ServiceAccount};
 use isopod_kube_workload::{label_value, object_name};
 use serde_json::{Value, json};
 
+pub use super::unmounted::in_cluster as unmounted_data;
 use super::{data, history, lock, rollout, variables};
 use crate::Address;
 use crate::lifecycle::view;
