@@ -101,10 +101,21 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
+/// The kind of application that a build is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A developer's own project, unless the engine has a server's record of it.
+    Own,
+    Server,
+    /// A server's application, for a limited key, a deployer or a webhook.
+    Confined,
+}
+
 /// Builds for a cluster, on the session's engine.
 pub(super) struct ClusterBuilder {
     pub(super) session: Rc<Session>,
     pub(super) flags: Parsed,
+    pub(super) purpose: Purpose,
 }
 
 impl Builder for ClusterBuilder {
@@ -115,6 +126,7 @@ impl Builder for ClusterBuilder {
 
             let images = Images {
                 prints_on_stdout: false,
+                purpose: self.purpose,
                 ..Images::new(&self.session, project, &self.flags)
             };
             images.build_all(&order, false).await?;
@@ -171,6 +183,7 @@ pub(super) struct Images<'a> {
     keeps_equivalents: bool,
     /// Whether builds print on standard output, as Compose's do.
     prints_on_stdout: bool,
+    pub(super) purpose: Purpose,
 }
 
 impl<'a> Images<'a> {
@@ -193,6 +206,7 @@ impl<'a> Images<'a> {
             built: RefCell::default(),
             keeps_equivalents: false,
             prints_on_stdout: true,
+            purpose: if session.client.endpoint.is_ssh() { Purpose::Server } else { Purpose::Own },
         }
     }
 
@@ -444,6 +458,12 @@ impl<'a> Images<'a> {
         line.add("iidfile", [&id_file]);
         line.add("no-image-id", [true]);
         line.add("progress-on-stdout", [self.prints_on_stdout]);
+        let purpose = match self.purpose {
+            Purpose::Own => None,
+            Purpose::Server => Some("server"),
+            Purpose::Confined => Some("confined"),
+        };
+        line.add("purpose", purpose);
         line.add("push", push.then_some(true));
         line.words.extend(self.options.iter().cloned());
         line.words.push(service.text("build.context").unwrap_or(".").to_owned());

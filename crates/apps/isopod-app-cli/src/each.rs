@@ -94,6 +94,7 @@ each!(
 static INTERNAL_FLAGS: &[Flag] = &[
     boolean("no-image-id", ' ', "Do not print the ID of a quiet build"),
     boolean("progress-on-stdout", ' ', "Print a build's progress as Compose does"),
+    text("purpose", ' ', "The application that a build is for: server or confined"),
 ];
 
 /// Runs one of the engine's own commands.

@@ -29,7 +29,7 @@ use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 use isopod_transaction::review;
 
-use super::build::{ClusterBuilder, Images, image_options};
+use super::build::{ClusterBuilder, Images, Purpose, image_options};
 use super::console::{Console, warn};
 use super::foreground::Foreground;
 use super::git::{self, Checkout};
@@ -315,6 +315,11 @@ impl<'a> Origin<'a> {
         mode == Mode::Release && self.checked_variables().is_none()
     }
 
+    /// Returns the purpose of its builds, if they are for a server.
+    fn purpose(self) -> Purpose {
+        if self.checked_variables().is_some() { Purpose::Confined } else { Purpose::Server }
+    }
+
     fn checked_variables(self) -> Option<&'a StoredVariables> {
         match self {
             Self::Checkout => None,
@@ -366,7 +371,7 @@ async fn run_on_cluster(
     origin: Origin<'_>,
 ) -> Result<i32> {
     let own_flags = Parsed::with_operands(&flags, Vec::new());
-    let builder = Box::new(ClusterBuilder { session, flags: own_flags });
+    let builder = Box::new(ClusterBuilder { session, flags: own_flags, purpose: origin.purpose() });
     let request = UpRequest::new(address, &flags, origin.provenance(), builder);
     cluster::run(isopod_app_cluster::deploy(&request.checked_with(origin.checked_variables())))
         .await
@@ -559,13 +564,20 @@ async fn run_on_engine(
     if mode != Mode::Create {
         https::prepare_project(&session, project, &services, &flags).await?;
     }
-    let images = if is_release && is_owned {
+    let mut images = if is_release && is_owned {
         remember_logins(&session, project, &flags).await?;
         Images::for_release(&session, project, &flags)
     } else {
         Images::new(&session, project, &flags)
     };
+    if is_guarded || !matches!(origin, Origin::Checkout) {
+        images.purpose = origin.purpose();
+    }
     ensure_images(&executor, &services, &image_options(&flags)?, &images).await?;
+    if origin.checked_variables().is_some() {
+        let promotion = origin.upload().and_then(|upload| upload.promotion.as_ref());
+        pushed::check_images(&session, project, promotion).await?;
+    }
     application::check_not_moved(&session, &project.name, &place).await?;
 
     let make_plan =

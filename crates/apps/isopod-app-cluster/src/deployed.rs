@@ -245,7 +245,7 @@ impl Deployed {
         let peer = variables::Peer::find(address, connection)?;
         self.variable_store().synchronize(peer.as_ref()).await?;
 
-        let change = VariableChange { update, connection, engine: &Engine::of(address)? };
+        let change = VariableChange { update, connection, engine: &Engine::of(address)?, address };
         self.submit(&Request::Variables(change), None).await?;
 
         // A node's engine keeps a copy, for its builds and backups.

@@ -42,6 +42,13 @@ const APP_ADMIN: Level = Level::App(AppRole::Admin);
 /// Fails unless the caller's role allows an access.
 pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Problem> {
     let everywhere = &Scope::default();
+    // A promotion hands over the source's images, as their export does.
+    if let Access::Change(Request { change: Change::Up(terms), .. }) = access
+        && let Some(promotion) = &terms.promotion
+    {
+        authorize(caller, Access::Output(&promotion.application, everywhere))?;
+    }
+
     let (needed, application, scope) = match access {
         Access::Site(scope) => (VIEWER, None, scope),
         Access::Read(name, scope) => (VIEWER, Some(name), scope),

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_app::BuildStamp;
+use isopod_app::{BuildStamp, ImageCheck};
+use isopod_client::api::apps::Lookup;
 use isopod_client::api::optional;
 use isopod_client::{Client, ClientError};
 use isopod_compose::{Project, labels};
@@ -28,6 +29,18 @@ pub async fn claimed_images(
         }
     }
     Ok(claimed)
+}
+
+/// Fails if the engine finds one of a release's images to be another application's.
+///
+/// # Errors
+/// It does so, or does not answer.
+pub async fn check_images(engine: &Client, check: &ImageCheck) -> Result<(), ClientError> {
+    // dockerd keeps no records, and so knows no applications.
+    if matches!(engine.apps().find("").await?, Lookup::Unsupported) {
+        return Ok(());
+    }
+    engine.post("/isopod/images/check", check).await
 }
 
 /// Returns the images of a project that it does not build.

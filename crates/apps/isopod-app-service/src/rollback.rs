@@ -114,6 +114,10 @@ pub async fn plan_rollback<'a, R: Runtime>(
         let is_confined = true;
         match Revision::new(source, services.clone(), &variables, is_confined) {
             Ok(revision) if revision.changed.is_empty() => {}
+            // Nor may one choose an image, which could be another application's.
+            Ok(revision) if revision.changed.iter().any(|it| revision.new_image(it).is_some()) => {
+                warn_of_earlier(site, &services, "the present ones name another image");
+            }
             Ok(revision) => plan.revisions.push(revision),
             Err(error) => {
                 // The error's source is left out, because it may quote a password.

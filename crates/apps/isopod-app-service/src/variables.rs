@@ -99,6 +99,15 @@ pub async fn plan_variables<R: Runtime>(
     Ok(Some(proposal))
 }
 
+/// Returns the images that a change of variables brings into an application.
+#[must_use]
+pub fn new_images(application: &Application, proposed: &Release) -> BTreeSet<String> {
+    let images = |release: &Release| {
+        BTreeSet::from_iter(release.services.values().map(|it| it.image.clone()))
+    };
+    &images(proposed) - &application.current_release().map(images).unwrap_or_default()
+}
+
 /// Returns the variables of each stored source of some releases.
 pub(crate) async fn variables_of<S: Store>(
     store: &S,

@@ -13,6 +13,7 @@
 
 mod checkpoint;
 mod fork;
+mod image_check;
 mod journal;
 mod loss;
 mod operation;
@@ -27,6 +28,7 @@ pub mod verdict;
 
 pub use checkpoint::{CHECKPOINT_DIRECTORY, CHECKPOINT_MISSED_FILE, Checkpoint, CheckpointReason};
 pub use fork::{Fork, REHEARSAL_LABEL, Rehearsal, fork_name, is_fork};
+pub use image_check::{ImageCheck, ImageUses};
 pub use journal::{
     Action, Baseline, DataReturn, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };

@@ -44,6 +44,9 @@ pub struct Request {
     pub allow_insecure: bool,
     /// Names to give to the image, canonical.
     pub names: Vec<String>,
+    /// The owner of its cache mounts, and of the cached steps that had one or a secret. Builds share those
+    /// only if they have the same tenant.
+    pub tenant: Option<String>,
 }
 
 impl Request {
@@ -80,6 +83,7 @@ impl Default for Request {
             step_ids: false,
             allow_insecure: false,
             names: Vec::new(),
+            tenant: None,
         }
     }
 }

@@ -88,6 +88,7 @@ const ROUTES: &[Route] = routes! {
     GET "/isopod/variables/{name}" variables::inspect => Closed;
     POST "/isopod/variables/{name}" variables::update => Closed;
     POST "/isopod/logins/{name}" variables::store_logins => Closed;
+    POST "/isopod/images/check" images::check => Closed;
     POST "/isopod/{name}" extension::start => Closed;
 
     GET "/containers/json" containers::list => Filtered(P::ContainersList);

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 /// The annotation with the definition of the container's service.
@@ -28,10 +28,16 @@ pub(crate) fn is_kept_from_metadata(data_root: &Path, container: &Record) -> boo
     }
 }
 
-/// Reports whether a build with these labels is kept from it. That holds for every compose project, since
-/// an application's first build comes before its record.
-pub(crate) fn keeps_build_from_metadata(labels: &BTreeMap<String, String>) -> bool {
-    labels.contains_key(PROJECT_LABEL) && labels.get(METADATA_LABEL).is_none_or(|it| it != "true")
+/// Reports whether a compose build with these labels is kept from it. `is_for_server` is the client's word,
+/// since an application's first build comes before its record.
+pub(crate) fn keeps_build_from_metadata(
+    data_root: &Path,
+    labels: &BTreeMap<String, String>,
+    is_for_server: bool,
+) -> bool {
+    let Some(project) = labels.get(PROJECT_LABEL) else { return false };
+    labels.get(METADATA_LABEL).is_none_or(|it| it != "true")
+        && (is_for_server || !matches!(sent_application(data_root, project), Ok(None)))
 }
 
 /// Reports whether a container that ran until the host went down starts again, whatever its restart policy
@@ -72,7 +78,10 @@ fn declines_restarts(container: &Record) -> bool {
 
 /// Returns the record of a container's application, if that was sent to this machine.
 fn server_application(data_root: &Path, container: &Record) -> io::Result<Option<Application>> {
-    let name = label(container, PROJECT_LABEL);
+    sent_application(data_root, label(container, PROJECT_LABEL))
+}
+
+fn sent_application(data_root: &Path, name: &str) -> io::Result<Option<Application>> {
     if name.is_empty() || name.contains(['/', '.']) {
         return Ok(None);
     }

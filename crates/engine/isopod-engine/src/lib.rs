@@ -72,7 +72,7 @@ mod volumes;
 pub use access::{CreateSocket, Permission, Scope, Socket, SocketService};
 pub use budgets::BudgetService;
 pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBounds, Keychain};
-pub use builds::{BuildService, ClientContexts, ContextTransfer, Entitlement};
+pub use builds::{BuildPurpose, BuildService, ClientContexts, ContextTransfer, Entitlement};
 pub use config::{Config, Proxies};
 pub use containers::ContainerService;
 pub use creation::{ContainerCreator, CreateOptions};

@@ -204,6 +204,23 @@ fn an_application_neither_repeats_nor_retags_its_neighbour() {
 }
 
 #[test]
+fn a_deployer_gets_no_image_of_another_application() {
+    if peer("docker-registry").is_none() {
+        return skip("foreign-images", "needs docker-registry");
+    }
+    for runtime in ["engine", "cluster"] {
+        run_with("foreign-images", &[("RUNTIME", runtime)]);
+    }
+}
+
+#[test]
+fn a_backup_names_the_data_outside_volumes_and_stays_complete() {
+    for runtime in ["engine", "cluster"] {
+        run_with("unsaved-data", &[("RUNTIME", runtime)]);
+    }
+}
+
+#[test]
 fn the_dashboard_reads_only_a_kubeconfig_that_is_named() {
     run("dashboard-kubeconfig");
 }

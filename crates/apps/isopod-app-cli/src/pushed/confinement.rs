@@ -2,10 +2,13 @@
 //!
 //! The fields that a limited key may use are listed, so one that isopod learns later is refused.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use isopod_app_api::Promotion;
 use isopod_app_service::reach;
+use isopod_client::api::apps::ImageCheck;
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project, Service, is_remote_context, is_true, join_path, labels};
 use isopod_compose_executor::preview_domains;
@@ -65,6 +68,25 @@ pub(super) async fn check_data(session: &Session, project: &Project, tree: &Path
         }
     }
     Ok(())
+}
+
+/// Fails if a service on the engine would get another application's image, now or when it is started
+/// later. The builds and pulls must have ended.
+pub(crate) async fn check_images(
+    session: &Session,
+    project: &Project,
+    promotion: Option<&Promotion>,
+) -> Result<()> {
+    let mut images = BTreeSet::from_iter(services(project).map(|it| project.image_of(it)));
+    images.extend(services(project).flat_map(Service::hook_images).map(str::to_owned));
+    let mut applications = vec![project.name.clone()];
+    if let Some(promotion) = promotion {
+        applications.push(promotion.application.clone());
+        images.extend(promotion.images.values().map(|it| it.id.clone()));
+    }
+
+    let check = ImageCheck { applications, images, on_cluster: None };
+    Ok(isopod_app_service::check_images(&session.client, &check).await?)
 }
 
 fn check_names(project: &Project, tree: &Path) -> Result<()> {

@@ -32,6 +32,7 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 
 pub(super) use self::commit::read_commit;
+pub(super) use self::confinement::check_images;
 pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
 pub(super) use self::preview::compose_files as preview_files;

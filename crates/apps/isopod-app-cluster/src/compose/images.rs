@@ -7,10 +7,11 @@
 //! | any, with `--registry` | are pushed |
 //! | is no node | are not built: a node must have them already |
 
+pub(crate) mod confinement;
 pub(crate) mod digests;
 pub(crate) mod logins;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -28,6 +29,7 @@ use isopod_kube_types::core::Node;
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
+use self::confinement::Confinement;
 use super::super::engine::Engine;
 use super::super::server::{self, Connection};
 use super::inputs::Inputs;
@@ -38,8 +40,39 @@ use crate::UpRequest;
 /// [`BuildStamp`].
 const STAMP: &str = "BuildStamp";
 
-/// Sets the images that the pods use, and their configurations.
+/// Sets the images that the pods use, and their configurations. A caller with limits gets none of
+/// another application's.
 pub(super) async fn prepare(
+    request: &UpRequest,
+    engine: &Engine,
+    project: &Project,
+    connection: &Connection,
+    target: &mut Target,
+) -> Result<()> {
+    if request.checked_variables.is_none() {
+        return provide(request, engine, project, connection, target).await;
+    }
+
+    let promotion = request.provenance.upload().and_then(|it| it.promotion.as_ref());
+    let source = promotion.map(|it| it.application.as_str());
+    let confinement =
+        Confinement::read(engine, connection, &request.address, &project.name, source).await?;
+    // A promoted image is about to get one of this application's names.
+    let promoted = promotion.into_iter().flat_map(|it| it.images.values());
+    confinement.check(promoted.map(|it| it.id.clone()).collect()).await?;
+
+    provide(request, engine, project, connection, target).await?;
+
+    let mut images = BTreeSet::new();
+    for service in project.services.values().chain(project.disabled.values()) {
+        let pinned = target.images.get(&service.name).cloned();
+        images.insert(pinned.unwrap_or_else(|| project.image_of(service)));
+        images.extend(service.hook_images().map(str::to_owned));
+    }
+    confinement.check(images).await
+}
+
+async fn provide(
     request: &UpRequest,
     engine: &Engine,
     project: &Project,

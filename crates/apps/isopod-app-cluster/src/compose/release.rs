@@ -28,6 +28,7 @@ use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 
 use super::history::{History, Services};
+use super::images::confinement::Confinement;
 use super::review::{Review, settle};
 use super::rollout::Options;
 use super::{Interrupted, lock, unmounted, variables};
@@ -87,6 +88,7 @@ pub(crate) struct VariableChange<'a> {
     /// The cluster and its machine's engine, which a stand-in for a missing source is converted with.
     pub(crate) connection: &'a Connection,
     pub(crate) engine: &'a Engine,
+    pub(crate) address: &'a crate::Address,
 }
 
 /// A command that makes a release.
@@ -244,8 +246,17 @@ async fn begin(
         }
         Request::Variables(change) => {
             let stand_in = stand_in(change, site.history).await?;
-            service::plan_variables(&mut site, &application, &findings, change.update, stand_in)
-                .await?
+            let VariableChange { update, connection, engine, address } = *change;
+            let planned =
+                service::plan_variables(&mut site, &application, &findings, update, stand_in)
+                    .await?;
+            let images = planned.as_ref().map(|it| service::new_images(&application, &it.release));
+            if let Some(images) = images.filter(|it| update.is_limited && !it.is_empty()) {
+                let confinement =
+                    Confinement::read(engine, connection, address, &application.name, None);
+                Box::pin(confinement).await?.check(images).await?;
+            }
+            planned
         }
     };
     let Some(proposal) = proposal else { return Ok(None) };
@@ -303,7 +314,7 @@ async fn propose_up(
 
 /// Converts the project that the client has sent for a release without a source.
 async fn stand_in(change: &VariableChange<'_>, history: &History) -> Result<Option<StandIn>> {
-    let VariableChange { update, connection, engine } = change;
+    let VariableChange { update, connection, engine, address: _ } = change;
     let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
     let Some(source) = source else { return Ok(None) };
     if history.application.current.is_none() {

@@ -343,6 +343,10 @@ async fn damaged_accounts_admit_nobody_and_tell_a_stranger_nothing() {
 #[test]
 fn a_deployer_gets_neither_the_host_nor_the_data() {
     let project = json!({"model": {}});
+    let promotion = |source: &str| {
+        let terms = json!({"application": source, "release": 1, "images": {}});
+        json!({"change": {"up": {"promotion": terms}}})
+    };
     for (request, unconfined, confined) in [
         (json!({"change": {"rollback": {}}}), true, true),
         (json!({"change": "backup"}), true, true),
@@ -357,6 +361,8 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"up": {"acme_server": "letsencrypt"}}}), false, false),
         (json!({"change": {"up": {"renew_anon_volumes": true}}}), false, false),
         (json!({"change": {"up": {}}, "scope": {"cluster": false}}), false, false),
+        (promotion("shop--fix"), true, true),
+        (promotion("bank"), false, false),
         (json!({"change": {"deploy": {}}}), false, true),
         (json!({"change": {"deploy": {}}, "accepted_losses": ["older"]}), false, true),
         (

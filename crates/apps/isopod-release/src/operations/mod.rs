@@ -336,6 +336,16 @@ impl<'a> Worker<'a> {
         let planned = service::plan_variables(&mut site, &application, &findings, update, stand_in);
         let Some(proposal) = planned.await? else { return Ok(()) };
 
+        if update.is_limited {
+            let check = isopod_app::ImageCheck {
+                applications: vec![application.name.clone()],
+                images: service::new_images(&application, &proposal.release),
+                on_cluster: None,
+            };
+            let checked = service::check_images(self.engine.client, &check).await;
+            checked.map_err(|error| Error::Failed(isopod_base::chain(&error).to_string()))?;
+        }
+
         let alternative = "`env set --no-release`, and then `up`";
         self.check_no_discard(&application, &proposal.work.goal, alternative).await?;
         self.transact(application, &findings, proposal, requester).await

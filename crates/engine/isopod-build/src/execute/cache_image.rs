@@ -64,7 +64,7 @@ impl Builder {
     ) -> Result<(), BuildError> {
         let PlatformBuild { plan, request, .. } = build;
         if !request.cache_names.is_empty() {
-            let mounts = self.mounts_layer(transaction, plan)?;
+            let mounts = self.mounts_layer(transaction, plan, request.tenant.as_deref())?;
             let names = &request.cache_names;
             let published = self.publish_cache(transaction, plan, &steps.all_stages, mounts, names);
             forget_mounts(&self.images)?;
@@ -118,6 +118,7 @@ impl Builder {
         &self,
         transaction: &Transaction,
         plan: &Plan,
+        tenant: Option<&str>,
     ) -> Result<Option<StepLayer>, BuildError> {
         let runs = plan.steps.iter().filter_map(|step| match &step.op {
             Op::Run(run) => Some(run),
@@ -126,7 +127,7 @@ impl Builder {
         let mounts = runs.flat_map(|run| &run.mounts);
         let names: BTreeSet<String> = mounts
             .filter(|(mount, _)| mount.kind == MountKind::Cache)
-            .map(|(mount, input)| cache_name(mount, input.as_ref()))
+            .map(|(mount, input)| cache_name(mount, input.as_ref(), tenant))
             .filter(|name| self.cache.mount_path(name).is_dir())
             .collect();
         if names.is_empty() {

@@ -64,6 +64,12 @@ pub(super) fn add_to_key(run: &RunStep, work: &Work<'_>, key: &mut Key) -> Resul
     for (mount, input) in &run.mounts {
         key.text(&format!("{:?}", mount.kind)).text(&mount.target).text(&mount.source);
         key.optional(mount.id.as_deref()).optional(mount.env.as_deref());
+        // The key has nothing of such a mount's content, which the step's result may reveal.
+        if let Some(tenant) = &work.request().tenant
+            && matches!(mount.kind, MountKind::Cache | MountKind::Secret | MountKind::Ssh)
+        {
+            key.local(tenant);
+        }
         let (MountKind::Bind, Some(input)) = (mount.kind, input) else { continue };
         match work.identity(input)? {
             Some(identity) => key.local(&identity),
@@ -93,8 +99,11 @@ fn cache_permissions(mount: &Mount) -> [u32; 3] {
 }
 
 /// The name of a cache mount's directory.
-pub(super) fn cache_name(mount: &Mount, input: Option<&Input>) -> String {
-    let mut key = Key::new("cache mount");
+pub(super) fn cache_name(mount: &Mount, input: Option<&Input>, tenant: Option<&str>) -> String {
+    let mut key = match tenant {
+        Some(tenant) => Key::new(&format!("cache mount of {tenant}")),
+        None => Key::new("cache mount"),
+    };
     key.text(mount.id.as_ref().unwrap_or(&mount.target));
     if let Some(input) = input {
         key.text(&input.to_string()).text(&mount.source);
@@ -213,9 +222,9 @@ impl<'a> Mounts<'a> {
         let locked = run.mounts.iter().filter(|(mount, _)| {
             mount.kind == MountKind::Cache && mount.sharing == Sharing::Locked
         });
-        for name in
-            BTreeSet::from_iter(locked.map(|(mount, input)| cache_name(mount, input.as_ref())))
-        {
+        let tenant = work.request().tenant.as_deref();
+        let names = locked.map(|(mount, input)| cache_name(mount, input.as_ref(), tenant));
+        for name in BTreeSet::from_iter(names) {
             let held = work.cache().take_mount(&name, true, &|| !work.cancel().is_cancelled());
             let held = held.ok_or(BuildError::Cancelled)?;
             self.locked.insert(name, held.path.clone());
@@ -251,7 +260,7 @@ impl<'a> Mounts<'a> {
         input: Option<&Input>,
         work: &Work<'a>,
     ) -> Result<(), BuildError> {
-        let name = cache_name(mount, input);
+        let name = cache_name(mount, input, work.request().tenant.as_deref());
         let path = match self.locked.get(&name) {
             Some(path) => path.clone(),
             None => self.take_free_cache(&name, mount, work)?,
@@ -435,7 +444,7 @@ mod tests {
     fn other_permissions_select_another_cache_mount() {
         let name = |options: &str| {
             let text = format!("type=cache,target=/c{options}");
-            cache_name(&isopod_dockerfile::parse_mount(&text).expect("a valid mount"), None)
+            cache_name(&isopod_dockerfile::parse_mount(&text).expect("a valid mount"), None, None)
         };
         let options = ["", ",uid=5", ",uid=6", ",gid=5", ",mode=0700"];
         assert_eq!(BTreeSet::from(options.map(name)).len(), options.len());

@@ -293,6 +293,13 @@ pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
     })
 }
 
+/// `POST /isopod/images/check`.
+pub(crate) async fn check(mut call: Call) -> ApiResult<Reply> {
+    let check = call.json().await?;
+    call.api.engine.images.check_images(&check).await?;
+    Reply::ok(&())
+}
+
 /// `GET /images/search`.
 pub(crate) async fn search(call: Call) -> ApiResult<Reply> {
     let term = call.query.text("term").unwrap_or_default();

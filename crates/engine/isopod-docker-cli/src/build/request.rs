@@ -29,6 +29,7 @@ pub(super) fn path(
     }
     for (parameter, flag) in [
         ("target", "target"),
+        ("purpose", "purpose"),
         ("cgroupparent", "cgroup-parent"),
         ("cpusetcpus", "cpuset-cpus"),
         ("cpusetmems", "cpuset-mems"),

@@ -280,6 +280,8 @@ impl Scope {
         if !self.permits(Permission::ContainersHostNamespaces) {
             request.host_network = crate::Entitlement::Withheld;
         }
+        // Its bases would count as those of whichever application it names.
+        request.purpose = crate::BuildPurpose::Own;
         if !request.build.agents.is_empty() {
             self.require(Permission::ContainersBind)?;
         }

@@ -1,7 +1,8 @@
 //! Images that a build stands on: found here, or pulled.
 
 use super::context::Prepared;
-use super::{BuildImage, BuildProgress, BuildService, refused};
+use super::{BuildImage, BuildProgress, BuildPurpose, BuildService, refused};
+use crate::app_defaults::PROJECT_LABEL;
 use crate::background::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::images::{find_image, registry_of};
@@ -47,7 +48,24 @@ impl BuildService {
         Err(Error::invalid("too many levels of base images named by ONBUILD triggers"))
     }
 
+    /// Returns an image that a build reads, unless it is closed to the build's application.
     pub(super) async fn base(
+        self: &Arc<Self>,
+        request: &BuildImage,
+        wanted: &Wanted,
+        sender: &mpsc::Sender<Result<BuildProgress>>,
+    ) -> Result<Image> {
+        let image = self.find_or_pull(request, wanted, sender).await?;
+        if request.purpose == BuildPurpose::Confined {
+            self.images.check_base(request.project(), &wanted.name, &image).await?;
+        }
+        if request.purpose != BuildPurpose::Own {
+            self.images.record_base(request.project(), &wanted.name, &image).await?;
+        }
+        Ok(image)
+    }
+
+    async fn find_or_pull(
         self: &Arc<Self>,
         request: &BuildImage,
         wanted: &Wanted,
@@ -122,6 +140,11 @@ fn name_from_flag(error: Error, file: &Dockerfile, image: &Wanted) -> Error {
 }
 
 impl BuildImage {
+    /// Returns the name of its compose project, which is empty for any other build.
+    pub(super) fn project(&self) -> &str {
+        self.build.labels.get(PROJECT_LABEL).map_or("", String::as_str)
+    }
+
     /// Returns the credentials for the registry of an image.
     pub(super) async fn auth_for(&self, image: &str) -> Result<Option<RegistryAuth>> {
         let registry = registry_of(image)?;

@@ -2,8 +2,8 @@
 
 use super::context::Prepared;
 use super::{
-    BuildImage, BuildOptions, BuildProgress, BuildService, emulation, failed, limits, refused,
-    remote, sandbox, warn,
+    BuildImage, BuildOptions, BuildProgress, BuildPurpose, BuildService, emulation, failed, limits,
+    refused, remote, sandbox, warn,
 };
 use crate::background::blocking;
 use crate::error::{Error, Result};
@@ -37,6 +37,11 @@ impl Job {
             return self.check().await;
         }
 
+        if self.request.purpose == BuildPurpose::Confined {
+            let project = self.request.project();
+            let tenant = isopod_app::inherits_from(project).unwrap_or(project);
+            self.request.build.tenant = Some(tenant.to_owned());
+        }
         let caches = self.service.import_caches(&self.request, &self.sender).await;
         // The classic builder's `--cache-from` replaces the local cache.
         if self.options.is_classic && !self.request.cache_from.is_empty() && caches.is_empty() {
@@ -233,8 +238,11 @@ impl Job {
                 .extend(dockerfile.into_iter().find(|name| !name.is_empty()).cloned());
             provenance.origin.context.clone_from(&self.request.remote);
         }
-        let closes_metadata =
-            crate::app_defaults::keeps_build_from_metadata(&self.request.build.labels);
+        let closes_metadata = crate::app_defaults::keeps_build_from_metadata(
+            &self.service.config.data_root,
+            &self.request.build.labels,
+            self.request.purpose != BuildPurpose::Own || self.options.is_limited,
+        );
         let runner = sandbox::StepRunner {
             closes_metadata,
             allows_host_network: match self.request.host_network {

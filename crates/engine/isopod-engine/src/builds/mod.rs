@@ -69,10 +69,24 @@ pub struct BuildImage {
     pub host: HostConfig,
     /// The entitlement `network.host`, for `RUN --network=host`.
     pub host_network: Entitlement,
+    /// The application that it is for, if it has a compose project's label.
+    pub purpose: BuildPurpose,
     /// Whether the body holds several trees: `context/`, `contexts/NAME/`, `secrets/ID`.
     pub bundle: bool,
     /// Whether what `.dockerignore` names was left out by who sends the context.
     pub filtered: bool,
+}
+
+/// The kind of application that a build is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BuildPurpose {
+    /// The user's own project, or none.
+    #[default]
+    Own,
+    /// A server's application.
+    Server,
+    /// A server's application, for a caller who must not read the others.
+    Confined,
 }
 
 /// A client's right to something that a Dockerfile may ask for.

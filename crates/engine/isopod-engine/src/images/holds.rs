@@ -115,6 +115,13 @@ impl Holds {
     }
 }
 
+/// Returns the images that the clusters' workloads name, as far as their files can be read.
+pub(super) fn named_by_workloads(data_root: &Path) -> BTreeSet<String> {
+    let paths = hold_files(&data_root.join(DIRECTORY)).into_iter().flatten();
+    let files = paths.flat_map(|path| read_hold_file(&path)).filter(|it| !it.is_abandoned());
+    files.filter_map(|it| it.images).flatten().collect()
+}
+
 fn read_hold_file(path: &Path) -> io::Result<HoldFile> {
     let bytes = std::fs::read(path)?;
     serde_json::from_slice(&bytes).map_err(io::Error::from)

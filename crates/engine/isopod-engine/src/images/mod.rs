@@ -22,6 +22,8 @@ mod push;
 mod registry;
 mod remove;
 mod snapshots;
+mod tenancy;
+mod uses;
 
 pub(crate) use budget::GRACE as EVICTION_GRACE;
 pub(crate) use builds::{canonical_name, find_image, registry_of};

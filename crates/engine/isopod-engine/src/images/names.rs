@@ -58,6 +58,6 @@ fn is_full_id(text: &str) -> bool {
     text.len() == 64 && is_id_prefix(text)
 }
 
-fn is_id_prefix(text: &str) -> bool {
+pub(super) fn is_id_prefix(text: &str) -> bool {
     text.len() <= 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }

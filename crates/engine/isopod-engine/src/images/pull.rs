@@ -75,6 +75,9 @@ impl ImageService {
         let pulled = transfer.pull(self.store(), reference, options, report).await?;
         tracing::debug!(id = %pulled.image.id, up_to_date = pulled.up_to_date, "pulled");
         self.record_pull(reference, pulled.image.id.to_string()).await?;
+        if options.credentials.is_none() {
+            self.record_public(reference).await?;
+        }
 
         let mut attributes =
             if pulled.up_to_date { BTreeMap::new() } else { pulled.image.config.config.labels };

@@ -27,6 +27,13 @@ has_net_raw() { echo $((0x$(awk '/^CapBnd/ {print $2}' <<<"$1") >> 13 & 1)); }
 status() { remote compose exec -T "$1" cat "/proc/$2/status"; }
 fetch='wget -qO- http://169.254.169.254/role'
 
+# A developer's own project keeps Compose's behaviour. A server's is closed from its first build on.
+project '' "RUN $fetch"
+isopod compose -p own build
+isopod up -p own --wait --build
+isopod down -p own
+fails 'onnection refused' up
+
 project '' 'RUN cp /proc/self/status /built'
 up
 is 0 has_net_raw "$(remote compose exec -T web cat /built)"

@@ -36,6 +36,12 @@ pub(super) fn read(call: &Call) -> ApiResult<BuildImage> {
             true => domain::Entitlement::Granted,
             false => domain::Entitlement::Unstated,
         },
+        purpose: match query.get("purpose") {
+            None | Some("") => domain::BuildPurpose::Own,
+            Some("server") => domain::BuildPurpose::Server,
+            Some("confined") => domain::BuildPurpose::Confined,
+            Some(other) => return Err(ApiError::bad_request(format!("invalid purpose {other:?}"))),
+        },
         bundle: content_type.is_some_and(|kind| kind.as_bytes().starts_with(BUNDLE.as_bytes())),
         ..BuildImage::default()
     };
