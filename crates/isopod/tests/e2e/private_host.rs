@@ -205,12 +205,14 @@ fn an_application_neither_repeats_nor_retags_its_neighbour() {
 
 #[test]
 fn a_deployer_gets_no_image_of_another_application() {
+    run_foreign_images("engine");
+}
+
+fn run_foreign_images(runtime: &str) {
     if peer("docker-registry").is_none() {
         return skip("foreign-images", "needs docker-registry");
     }
-    for runtime in ["engine", "cluster"] {
-        run_with("foreign-images", &[("RUNTIME", runtime)]);
-    }
+    run_with("foreign-images", &[("RUNTIME", runtime)]);
 }
 
 #[test]
@@ -373,6 +375,11 @@ mod peers {
 }
 
 mod long {
+    #[test]
+    fn a_deployer_gets_no_image_of_another_application_on_a_cluster() {
+        super::run_foreign_images("cluster");
+    }
+
     #[test]
     fn gitlabs_webhooks_deploy_a_branch_and_previews() {
         super::run_with("git-host", &[("KIND", "gitlab")]);
