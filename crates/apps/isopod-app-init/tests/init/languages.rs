@@ -4,7 +4,7 @@ use isopod_dockerfile::{Dockerfile, IgnoreList};
 
 use crate::{Directory, Files, assert_has};
 
-pub const DJANGO: Files<'_> = &[
+pub(crate) const DJANGO: Files<'_> = &[
     ("manage.py", "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')"),
     ("shop/settings.py", "INSTALLED_APPS = ['django.contrib.staticfiles']"),
     ("shop/wsgi.py", ""),
@@ -25,7 +25,7 @@ const LARAVEL: Files<'_> = &[
 
 /// Checks what holds for every generated project, and that its files or notes have these parts.
 #[track_caller]
-pub fn check(files: Files<'_>, services: &str, parts: &[&str]) {
+pub(crate) fn check(files: Files<'_>, services: &str, parts: &[&str]) {
     let directory = Directory::with(files);
     let shown = directory.init("--domain shop.test --write").expect("a proposal");
     assert_has(&shown, parts);
