@@ -313,7 +313,7 @@ impl Search<'_> {
     async fn ask_nodes(&self, stage: Stage) -> Result<bool, Error> {
         let agent = &self.worker.agent;
         let text = self.text;
-        let outcome = Box::pin(sharing::update(agent, &self.reference, stage)).await;
+        let outcome = Box::pin(sharing::update(self.worker, &self.reference, stage)).await;
         // A container that restarts with the image that it had goes back to nothing older.
         if matches!(outcome, Err(Error::Unanswered(_)))
             && self.image(&self.reference).await?.is_some_and(|image| self.has_run(&image))

@@ -80,7 +80,11 @@ impl Peers {
 /// and also by a refusal.
 pub(crate) async fn is_reachable(node: &Node, limit: Duration) -> bool {
     let Some(address) = api_address(node) else { return false };
-    tokio::time::timeout(limit, tokio::net::TcpStream::connect(address)).await.is_ok()
+    match tokio::time::timeout(limit, tokio::net::TcpStream::connect(address)).await {
+        // This machine's own kernel says so when ARP has failed.
+        Ok(Err(error)) => error.kind() != std::io::ErrorKind::HostUnreachable,
+        connected => connected.is_ok(),
+    }
 }
 
 fn api_address(node: &Node) -> Option<SocketAddr> {

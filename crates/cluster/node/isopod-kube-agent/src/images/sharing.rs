@@ -5,6 +5,7 @@
 //! supply only what no registry and no trusted node has.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,7 @@ use crate::agent::Agent;
 use crate::describe;
 use crate::peers::{Peers, SERVER_LABEL, is_reachable};
 use crate::runtime::call;
+use crate::worker::Worker;
 
 /// A kubelet cannot set a label with this prefix.
 pub(super) const BUILDER_LABEL: &str = "node-restriction.kubernetes.io/image-builder";
@@ -125,7 +127,12 @@ fn is_trusted(node: &Node) -> bool {
 }
 
 /// Gives a name the best image that the cluster's nodes have under it.
-pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Result<Outcome, Error> {
+pub(super) async fn update(
+    worker: &Worker,
+    reference: &str,
+    stage: Stage,
+) -> Result<Outcome, Error> {
+    let agent = &worker.agent;
     let (Some(peers), Some(own_node)) = (&agent.peers, agent.node()) else {
         return Ok(Outcome::Unshared);
     };
@@ -151,8 +158,12 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
         None => stage == Stage::AfterRegistry { has_image: false },
     };
     let is_last_resort = matches!(stage, Stage::AfterRegistry { .. });
-    let expected =
+    let mut expected =
         candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
+    // Replicated volumes leave a lost machine long before its Node shows the loss.
+    if !is_last_resort && worker.has_replicated_volume.load(Ordering::Relaxed) {
+        expected = reachable(expected).await;
+    }
     let mut nodes = expected.clone();
     if !is_last_resort {
         agent.images.sharing.remove_silent(&mut nodes);
