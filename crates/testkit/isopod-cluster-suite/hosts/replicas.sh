@@ -243,9 +243,9 @@ pretend_to_replicate() {
     done
 }
 
-# pretend_to_promote NODE: makes the standby NODE the primary of pretended copies.
+# pretend_to_promote NODE [STATE]: makes the standby NODE the primary of pretended copies, and gives the other a state.
 pretend_to_promote() {
-    kubectl get secrets -n isopod-replicas -o json | jq -e --arg node "$1" '.items[0] | .data.record |= (@base64d | fromjson |
-        .roles |= (if .standby.node == $node then . + {primary: .standby, standby: .primary} else . end) |
+    kubectl get secrets -n isopod-replicas -o json | jq -e --arg node "$1" --arg state "${2:-Current}" '.items[0] | .data.record |= (@base64d | fromjson |
+        .roles |= (if .standby.node == $node then . + {primary: .standby, standby: .primary, state: $state} else . end) |
         tojson | @base64)' | kubectl replace -f -
 }

@@ -3,6 +3,7 @@
 //! It runs beside the other controllers, under their lease. It never decides which copy may write.
 
 mod claims;
+mod cordon;
 mod objects;
 mod pods;
 
@@ -128,6 +129,7 @@ impl Controller<'_> {
         for group in &groups {
             log("move the pods of replicated volumes", self.move_pods(group).await);
             log("update a group of replicated volumes", self.update(group).await);
+            log("admit pods to a cordoned primary", self.override_cordon(group).await);
             log("update replicated volumes", self.update_volumes(group).await);
         }
         log("delete replicated volumes", self.delete_volumes().await);

@@ -2,6 +2,7 @@
 
 mod disk;
 mod drbd;
+mod failures;
 mod filesystem;
 mod image;
 mod maintenance;

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::disk::{BoundedCalls, HANG_PROBLEM, HangDetector};
 use super::drbd::{self, Drbd, Link};
+use super::failures::{Failures, Faults};
 use super::filesystem::Filesystem;
 use super::image::Image;
 use super::maintenance::{Maintenance, Outcome};
@@ -30,9 +31,6 @@ const QUICK_TICK: Duration = Duration::from_millis(50);
 const QUICK_TIME: Duration = Duration::from_secs(10);
 /// The longest wait for a file on the copy's disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time for which a copy that has failed as the primary is not offered the role again, unless
-/// the other node is lost or drained.
-const FAILURE_MEMORY: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const JOB_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -58,8 +56,7 @@ pub(super) struct Worker {
     files: BoundedCalls,
     hang_detector: HangDetector,
     is_disk_hanging: bool,
-    /// The last time at which the copy could not serve as the primary.
-    failing_at: Option<Instant>,
+    failures: Failures,
     disk_failed_at: Option<Instant>,
     /// Whether the device may lack its disk because of an unfinished start or stop.
     may_be_detached: bool,
@@ -93,7 +90,7 @@ impl Worker {
             files: BoundedCalls::new(DISK_TIMEOUT),
             hang_detector: HangDetector::default(),
             is_disk_hanging: false,
-            failing_at: None,
+            failures: Failures::default(),
             disk_failed_at: None,
             may_be_detached: false,
             job: None,
@@ -469,12 +466,12 @@ impl Worker {
         let mut report = self.outcome.report.clone();
         let hang = self.is_disk_hanging.then(|| HANG_PROBLEM.to_owned());
         report.problem = hang.or(failure).or(report.problem);
-        report.is_failing |= self.is_disk_hanging;
-        if group.primary() != self.name() {
-            report.is_failing |= self.failing_at.is_some_and(|it| it.elapsed() < FAILURE_MEMORY);
-        } else if report.is_failing {
-            self.failing_at = Some(Instant::now());
-        }
+        let is_primary = group.primary() == self.name();
+        let faults = Faults {
+            has_file_system_failed: report.is_failing,
+            is_disk_hanging: self.is_disk_hanging,
+        };
+        report.is_failing = self.failures.observe(is_primary, faults);
         report.is_complete = self.is_complete(&record);
         if record.is_deleted && !super::may_exist(&self.image.directory) {
             record.reports.remove(self.name());
