@@ -27,6 +27,7 @@ services:
     command: [sh, -c, 'mkdir -p /tmp/cgi-bin; cp /add /tmp/cgi-bin; chmod +x /tmp/cgi-bin/add; exec busybox httpd -f -p 8000 -h /tmp']
     configs: [add]
     ports: ["8000:8000"]
+    x-isopod: {domain: shop.test, port: 8000}
     volumes: ["data:/data"]
   web: {<<: *common, deploy: {replicas: 2, placement: {constraints: [node.hostname!=c]}}}
 configs: {add: {file: add}}
@@ -49,6 +50,8 @@ start_writing() {
 }
 
 writes_go_on() { patiently "[ \$(wc -l <acknowledged) -gt $(($(wc -l <acknowledged) + 3)) ]"; }
+
+visit() { curl -ksm 2 --noproxy '*' --resolve shop.test:443:192.0.2.2 'https://shop.test/cgi-bin/add?0'; }
 
 describe() { inside deploy/db 'cd /data; cksum link; stat -c %u:%g:%a large'; }
 

@@ -4,6 +4,7 @@
 //! no Lease, which would be written all day.
 
 mod images;
+mod pages;
 mod replicas;
 mod standby;
 
@@ -39,6 +40,7 @@ pub async fn run_upkeep(client: &Client, own_name: &str) -> Infallible {
     // A slow pull must not hold up the replicas.
     tokio::select! {
         never = super::pushes::maintain(client) => never,
+        never = pages::maintain(client) => never,
         never = super::trash::maintain(client) => never,
         never = super::data::notice::maintain(client) => never,
         never = repeat(client, own_name, "copy images", async |it| copier.run(client, it).await) => never,

@@ -29,7 +29,7 @@ use super::copies;
 use super::paths::{self, Fence, ProjectPaths};
 use super::plan::{HOSTNAME_LABEL, VOLUME_NODE};
 use super::protocol::{self, Abort, Action, Binding, NodeState, Observation, Side};
-use super::record::{self, Transfer, Volume};
+use super::record::{Transfer, Volume};
 use super::{Error, Result};
 use crate::mirror::Pass;
 use crate::mover::{self, Progress, RETRY_DELAY, Sides, Step};
@@ -121,7 +121,7 @@ pub const DEPENDENCY_DEPTH: &str = "isopod.io/dependency-depth";
 
 /// Takes this server's part in every transfer.
 pub async fn run(client: Client, options: Options, projects: impl Projects) -> Infallible {
-    let secrets = Informer::start(&client, &Resource::SECRETS, Query::named(&record::key()));
+    let secrets = Informer::start(&client, &Resource::SECRETS, Query::named(&Transfer::key()));
     let changed = Arc::new(Notify::new());
     let notifier = Arc::clone(&changed);
     secrets.on_change(move |_| notifier.notify_one());

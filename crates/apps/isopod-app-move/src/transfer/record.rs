@@ -106,9 +106,16 @@ impl Transfer {
         uses(pod, &self.volumes) || self.paths.iter().any(|it| it.is_used_by(pod))
     }
 
+    /// Returns the key of the Secret that holds it.
+    pub fn key() -> Key {
+        Key::new("kube-system", "isopod-transfer")
+    }
+
     /// Returns the last transfer.
     pub async fn read(client: &Client) -> Result<Option<Self>> {
-        let Some(secret) = objects::find::<Secret>(client, &key()).await? else { return Ok(None) };
+        let Some(secret) = objects::find::<Secret>(client, &Self::key()).await? else {
+            return Ok(None);
+        };
         let text = secret.data.get(FIELD).map_or(&[][..], |bytes| &bytes.0);
         let name = secret.key();
         let unreadable = |error| Error::Refused(format!("cannot read the Secret {name}: {error}"));
@@ -131,7 +138,7 @@ impl Transfer {
     pub(super) async fn save(&mut self, client: &Client) -> Result<()> {
         let text = serde_json::to_vec(self).map_err(isopod_kube_client::Error::from)?;
         let mut secret = Secret {
-            metadata: ObjectMeta::named(&key().namespace, &key().name),
+            metadata: ObjectMeta::named(&Self::key().namespace, &Self::key().name),
             r#type: "isopod.io/transfer".into(),
             data: [(FIELD, Bytes(text))].into(),
             ..Secret::default()
@@ -146,10 +153,6 @@ impl Transfer {
         self.revision = saved.metadata.resource_version;
         Ok(())
     }
-}
-
-pub(super) fn key() -> Key {
-    Key::new("kube-system", "isopod-transfer")
 }
 
 #[cfg(test)]
