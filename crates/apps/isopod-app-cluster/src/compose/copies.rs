@@ -18,8 +18,8 @@ use isopod_kube_types::core::{Node, PersistentVolumeClaim};
 use isopod_kube_types::storage::StorageClass;
 
 pub use self::driver::run_migrations;
-pub(super) use self::record::Migration;
-pub(super) use self::request::{Directories, claim_directories};
+pub(crate) use self::record::Migration;
+pub(crate) use self::request::{Directories, choose_driver, claim_directories};
 use super::warn;
 use crate::lifecycle::view;
 

@@ -50,6 +50,7 @@ pub trait Builder {
 }
 
 /// The settings of the claims that a project does not have yet.
+#[derive(Default)]
 pub(crate) struct NewVolumes {
     storage_class: Option<String>,
     size: Option<String>,
@@ -67,24 +68,42 @@ impl UpRequest {
             warn("--acme-server has no effect on a cluster: set acme-server in each server.yaml");
         }
 
+        let plain = Self::plain(address, flags, builder);
         Self {
-            address,
             lookup: ProjectLookup {
                 shell: provenance.upload().map(|it| it.shell.clone()),
-                ..lookup(flags)
+                ..plain.lookup
             },
             provenance,
             scale: flags.list("scale").to_vec(),
-            new_volumes: NewVolumes::from_flags(flags),
-            wait_timeout: given_wait_timeout(flags),
             is_dry_run: flags.on("dry-run"),
             removes_orphans: flags.on("remove-orphans"),
             backs_up: flags.on("backup"),
             must_exist: flags.on("existing"),
-            is_confirmed: flags.on("yes"),
             accepted: flags.list("accept").iter().cloned().collect(),
             builds: !flags.on("no-build"),
             registry: flags.get("registry").map(str::to_owned),
+            ..plain
+        }
+    }
+
+    /// Returns an `up` of a checkout, with those of its flags that `move` has too.
+    pub(crate) fn plain(address: Address, flags: &Parsed, builder: Box<dyn Builder>) -> Self {
+        Self {
+            address,
+            lookup: lookup(flags),
+            provenance: Provenance::Checkout,
+            scale: Vec::new(),
+            new_volumes: NewVolumes::from_flags(flags),
+            wait_timeout: given_wait_timeout(flags),
+            is_dry_run: false,
+            removes_orphans: false,
+            backs_up: false,
+            must_exist: true,
+            is_confirmed: flags.on("yes"),
+            accepted: BTreeSet::new(),
+            builds: true,
+            registry: None,
             checked_variables: None,
             builder,
         }

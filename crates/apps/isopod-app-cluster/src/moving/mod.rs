@@ -7,6 +7,7 @@
 
 mod cluster_side;
 mod console;
+mod copies;
 mod domains;
 mod driver;
 mod engine_proxy;
@@ -143,7 +144,12 @@ async fn run(flags: &Parsed) -> Result<()> {
             writeln!(stderr(), "warning: --{flag} has no effect, since an engine has no claims")?;
         }
     }
-    let loaded = load(flags, false).await?;
+    let mut loaded = load(flags, false).await?;
+    let replicated = copies::set_aside(&mut loaded.project)?;
+    ensure!(
+        replicated.is_none() || direction == Direction::ToCluster,
+        "x-isopod.copies is 2, and an engine keeps one copy: write `copies: 1`, and move it again"
+    );
     let project = &loaded.project;
 
     let starts = direction == Direction::ToCluster && !flags.on("dry-run");
@@ -163,14 +169,32 @@ async fn run(flags: &Parsed) -> Result<()> {
         Place::Cluster { .. } | Place::Engine => {}
     }
 
-    let planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
-    let proposal = planner.propose(direction).await?;
+    let mut planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
+    let mut proposal = planner.propose(direction).await?;
+    if let Some(whole) = &replicated {
+        planner.check_second_copy(whole, &proposal).await?;
+        proposal.rows.insert(copies::GAINS_COPY.to_owned());
+    }
+    let migration = match direction {
+        Direction::ToEngine => planner.plan_one_copy().await?,
+        Direction::ToCluster => None,
+    };
+    proposal.rows.extend(migration.as_ref().map(|_| copies::LOSES_COPY.to_owned()));
     print_plan(&format!("Move {name} to {}:", place(&proposal.plan)), &proposal.rows)?;
     if flags.on("dry-run") {
         return Ok(());
     }
     proposal.losses.check(flags)?;
     ask(QUESTION, flags.on("yes"))?;
+
+    if let Some(migration) = migration {
+        Box::pin(migration.submit(client)).await?;
+        compose::warn(format!("{name} has one copy from now on, even if the move fails"));
+        planner = Planner::new(flags, &loaded, &connection, query.clone()).await?;
+        proposal = planner.propose(direction).await?;
+        proposal.losses.check(flags)?;
+    }
+    let images = copies::RunningImages::read(flags, name).await?;
 
     // Without the namespace there is no Lease, and two first moves would both go ahead.
     let namespace = compose::namespace_object(&query.namespace, name);
@@ -188,7 +212,11 @@ async fn run(flags: &Parsed) -> Result<()> {
         Ok(())
     };
     lock::hold(client, name, &query, "move", request).await?;
-    follow(client, name).await
+    follow(client, name).await?;
+    if replicated.is_some() {
+        copies::add_second(flags, name, images).await?;
+    }
+    Ok(())
 }
 
 async fn load(flags: &Parsed, is_existing: bool) -> Result<Loaded> {

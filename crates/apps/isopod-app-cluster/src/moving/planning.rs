@@ -19,7 +19,7 @@ use isopod_compose::{Condition, Project, ordered};
 use isopod_compose_executor::{containers, mark_copies};
 use isopod_docker_types::{ContainerSummary, MountPoint};
 use isopod_kube_client::Query;
-use isopod_kube_compose::{Application, Target};
+use isopod_kube_compose::{Application, Target, convert};
 use isopod_kube_types::core::{ConfigMap, Node, NodeAddressType, Secret};
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta, PartialObject};
@@ -28,6 +28,7 @@ use super::losses::Losses;
 use super::record::{Direction, EngineData, Plan, RunningService};
 use super::releases::LeftBehind;
 use crate::Address;
+use crate::compose::copies::{self, Migration};
 use crate::compose::images::logins::Logins;
 use crate::compose::inputs::Inputs;
 use crate::compose::volumes::Deployed;
@@ -181,6 +182,31 @@ impl<'a> Planner<'a> {
         proposal.rows.extend(proposal.losses.rows());
         proposal.rows.extend(proposal.left_releases.rows());
         Ok(proposal)
+    }
+
+    /// Fails if a project could not get its second copy after the move. `whole` asks for it.
+    pub(super) async fn check_second_copy(&self, whole: &Project, plan: &Proposal) -> Result<()> {
+        let (target, _) = plan.converted.as_ref().context("only a cluster keeps two copies")?;
+        let mut target = target.clone();
+        copies::claim_directories(whole, &self.source.data, &mut target)?;
+        convert(whole, &target)?;
+        let holders = BTreeSet::from([self.node.name().to_owned()]);
+        copies::choose_driver(&self.connection.client, &holders).await.map(drop)
+    }
+
+    /// Returns the migration that leaves one copy of the project's data on this node, if it has two.
+    pub(super) async fn plan_one_copy(&self) -> Result<Option<Migration>> {
+        let (client, name) = (&self.connection.client, &self.project.name);
+        let target = compose::NewVolumes::default().target(&self.query);
+        let migration =
+            Migration::to_one_copy(client, self.project, &self.deployed, &target, None).await?;
+        if let Some(Migration { node, .. }) = &migration {
+            ensure!(
+                node == self.node.name(),
+                "{name} runs on {node}: move it there, or hand it over with `isopod cluster drain {node}`"
+            );
+        }
+        Ok(migration)
     }
 
     /// Creates the target's side, and returns the final plan.

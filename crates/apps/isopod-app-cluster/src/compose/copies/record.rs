@@ -28,7 +28,7 @@ pub(crate) struct Migration {
     pub(super) project: String,
     pub(super) namespace: String,
     /// The server that has the data.
-    pub(super) node: String,
+    pub(crate) node: String,
     /// Its `kubernetes.io/hostname`.
     pub(super) hostname: String,
     pub(super) volumes: Vec<Volume>,

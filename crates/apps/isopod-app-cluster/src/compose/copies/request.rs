@@ -83,23 +83,22 @@ impl Migration {
         directories: &Directories,
         chosen_size: Option<&str>,
     ) -> Result<Option<Self>> {
-        let wants_two = project.is_replicated()?;
         // An old checkout, whose file merely lacks `copies`, must not take the second copy away.
         if !names_copies(project) {
             return Ok(None);
         }
+        if !project.is_replicated()? {
+            return Self::to_one_copy(client, project, deployed, target, chosen_size).await;
+        }
 
         let controllers = deployed.typed_controllers();
-        let changes = |old: &PersistentVolumeClaim| match wants_two {
-            true => needs_second_copy(old, application, &controllers),
-            false => old.annotation(COPIES).is_some(),
-        };
-
+        let changes =
+            |old: &PersistentVolumeClaim| needs_second_copy(old, application, &controllers);
         let mut volumes = Vec::new();
         let mut holders = BTreeSet::new();
         let old_claims = Vec::from_iter(deployed.claims.iter().map(view));
         for old in old_claims.iter().filter(|it| changes(it)) {
-            let claim = successor(old, target, chosen_size, wants_two)?;
+            let claim = successor(old, target, chosen_size, true)?;
             volumes.push(Volume { claim, source: Source::Claim { uid: old.uid().into() } });
         }
         for (path, hostname) in directories {
@@ -115,10 +114,33 @@ impl Migration {
         }
 
         // New volumes join the project's group, so its primary counts too.
-        for old in old_claims.iter().filter(|it| changes(it) || wants_two && is_replicated(it)) {
+        for old in old_claims.iter().filter(|it| changes(it) || is_replicated(it)) {
             holders.extend(claims::locate(client, old).await?.map(|place| place.node));
         }
-        let node = choose_driver(client, &holders, wants_two).await?;
+        let node = choose_driver(client, &holders).await?;
+        Ok(Some(Self::new(project, target, &node, volumes)))
+    }
+
+    /// Returns the migration that takes the second copy from the claims which `copies` has given one.
+    pub(crate) async fn to_one_copy(
+        client: &Client,
+        project: &Project,
+        deployed: &Deployed,
+        target: &Target,
+        chosen_size: Option<&str>,
+    ) -> Result<Option<Self>> {
+        let mut volumes = Vec::new();
+        let mut holders = BTreeSet::new();
+        let old_claims = deployed.claims.iter().map(view::<PersistentVolumeClaim>);
+        for old in old_claims.filter(|it| it.annotation(COPIES).is_some()) {
+            holders.extend(claims::locate(client, &old).await?.map(|place| place.node));
+            let claim = successor(&old, target, chosen_size, false)?;
+            volumes.push(Volume { claim, source: Source::Claim { uid: old.uid().into() } });
+        }
+        if volumes.is_empty() {
+            return Ok(None);
+        }
+        let node = choose_server(client, &holders).await?;
         Ok(Some(Self::new(project, target, &node, volumes)))
     }
 
@@ -230,18 +252,11 @@ fn needs_second_copy(
     !is_replicated(old) && is_used && !is_external
 }
 
-/// Returns the server that is to drive the migration. Fails if two copies are wanted, and that server
-/// or the cluster cannot keep them.
-async fn choose_driver(
-    client: &Client,
-    holders: &BTreeSet<String>,
-    wants_two: bool,
-) -> Result<Node> {
-    if wants_two {
-        check_cluster(client).await?;
-    }
+/// Returns the server that is to make the second copy. Fails if it or the cluster cannot keep two.
+pub(crate) async fn choose_driver(client: &Client, holders: &BTreeSet<String>) -> Result<Node> {
+    check_cluster(client).await?;
     let node = choose_server(client, holders).await?;
-    if wants_two && let Some(lacking) = lack(&node) {
+    if let Some(lacking) = lack(&node) {
         bail!("{} has the data, and lacks {lacking} to keep one of two copies", node.name());
     }
     Ok(node)
