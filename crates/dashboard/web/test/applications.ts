@@ -180,6 +180,8 @@ async function exercise(place: Place, ...steps: ((place: Place) => Promise<void>
     for (const step of steps) await step(place);
     // After a reload, the local page's navigation asks which parts run.
     for (const probe of ["engine/_ping", "cluster/version"]) routes.delete(`/api/${probe}`);
+    // Its list of releases also shows the revisions that the page Deploy has stored.
+    routes.delete("/api/applications");
     assert.deepEqual(
       [...routes].filter((route) => !OWN_ROUTES.test(route)),
       [],
