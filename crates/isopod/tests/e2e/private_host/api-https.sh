@@ -71,6 +71,7 @@ fails 'does not know this token' client apps
 
 # Browsers would send their secrets to the domain's next owner.
 kinds() { isopod site tokens ls -o json | jq -c 'map(.kind) | sort'; }
+isopod site people add --role shop=viewer guest
 is '["invitation","token"]' kinds
 is 'The API has no domain' isopod site expose --off
 is '["token"]' kinds
