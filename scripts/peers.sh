@@ -85,6 +85,18 @@ END
     cp "$(go env GOMODCACHE)/$module@v1.76.1/contrib/docker-plugin/managed/config.json" "$ISOPOD_RCLONE"
 fi
 
+# Elastic's log plugin.
+export ISOPOD_ELASTIC="$target/elastic"
+if [ ! -e "$ISOPOD_ELASTIC/config.json" ]; then
+    note "installing: Elastic's log plugin"
+    module=github.com/elastic/beats/v7@v7.17.5
+    go mod download $module
+    # `go install` refuses a module that replaces others, so this builds in the module's directory.
+    plugin=$(go env GOMODCACHE)/$module/x-pack/dockerlogbeat
+    CGO_ENABLED=0 go -C "$plugin" build -gcflags='all=-N -l' -ldflags='-s -w' -o "$ISOPOD_ELASTIC/" .
+    install -m 644 "$plugin/config.json" "$ISOPOD_ELASTIC"
+fi
+
 # Two major versions of PostgreSQL, for the upgrade from one to the other.
 export ISOPOD_POSTGRESQL="$target/postgresql"
 for major in 16 18; do

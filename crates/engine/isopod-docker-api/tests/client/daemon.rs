@@ -167,6 +167,13 @@ impl Daemon {
         self.process.wait().expect("our child");
     }
 
+    /// Stops the daemon with SIGTERM, as a service manager does.
+    pub(crate) fn terminate(&mut self) {
+        let pid = rustix::process::Pid::from_child(&self.process);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("our child");
+        self.process.wait().expect("our child");
+    }
+
     /// Starts a killed daemon again with its data, in a new network namespace.
     pub(crate) fn restart(&mut self) {
         let _ = fs::remove_file(self.socket());

@@ -209,6 +209,7 @@ fn volumes_and_logs_outlive_the_engine_the_plugin_and_the_host() {
 
 mod peers {
     use super::*;
+    use crate::daemon::Daemon;
 
     /// rclone's plugin with its own `config.json`. Its volumes are FUSE mounts, which its process serves.
     #[test]
@@ -240,6 +241,41 @@ mod peers {
 
         it.check("docker rm -f app; docker volume rm data; docker plugin disable rclone", "rclone");
         it.check("docker plugin rm rclone; cat config/files/* | xargs echo :", ": a b c");
+        it.fixture.daemon.await_empty("run/plugins");
+    }
+
+    /// Elastic's plugin with its own `config.json`. It sends the lines to a stand-in for Elasticsearch.
+    #[test]
+    fn elastics_plugin_gets_every_line_through_restarts_of_the_engine() {
+        if std::env::var_os("ISOPOD_ELASTIC").is_none() {
+            return skip("needs ISOPOD_ELASTIC: run scripts/test --peers");
+        }
+        let Some(mut it) = Plugins::start("docker") else { return };
+        it.fixture.write("elasticsearch.py", include_str!("plugins/elasticsearch.py"));
+        it.check("start_elasticsearch; prepare_elastic; docker plugin create elastic plugin", "");
+        it.check("mkdir cache; docker plugin set elastic LOG_DIR.source=$PWD/cache", "");
+        it.check("docker plugin enable elastic", "elastic");
+
+        // The container logs each line that is written to the file `say`.
+        let run = "docker run --network none --log-driver elastic";
+        it.refused(&format!("{run} --rm bb true"), 125, "A hosts flag is required");
+        let options = "-d --name app --log-opt hosts=127.0.0.1:9200 -v $PWD/say:/say";
+        it.check(&format!("touch say; {run} {options} bb tail -n +1 -f /say"), "");
+        let say = "n=$(wc -l <say); seq $((n + 1)) $((n + 3000)) >>say; \
+                   await \"grep -x $((n + 3000)) out/received\"; cmp say out/received";
+        it.check(say, "");
+
+        for stop in [Daemon::terminate, Daemon::kill] {
+            stop(&mut it.fixture.daemon);
+            it.check(say, "");
+            it.fixture.daemon.restart_in(&it.fixture.network);
+            it.check(say, "");
+        }
+        it.check("docker logs app | cmp say -", "");
+
+        it.refused("docker plugin disable elastic", 1, "is in use");
+        it.check("docker rm -f app; docker plugin disable elastic", "elastic");
+        it.check("docker plugin rm elastic", "elastic");
         it.fixture.daemon.await_empty("run/plugins");
     }
 }

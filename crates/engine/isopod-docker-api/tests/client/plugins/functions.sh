@@ -31,6 +31,22 @@ prepare_rclone() {
     echo root:x:0:0::/root: >plugin/rootfs/etc/passwd
 }
 
+# prepare_elastic: writes the directory `plugin` with the files that Elastic's plugin needs.
+prepare_elastic() {
+    mkdir -p plugin/rootfs/tmp plugin/rootfs/usr/bin
+    cp "$ISOPOD_ELASTIC/config.json" plugin
+    cp "$ISOPOD_ELASTIC/dockerlogbeat" plugin/rootfs/usr/bin
+}
+
+# start_elasticsearch: runs the stand-in in a container, which writes the messages to out/received.
+start_elasticsearch() {
+    mkdir -p out
+    docker run -d --network host -v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro \
+        -v "$PWD/elasticsearch.py:/server.py" -v "$PWD/out:/out" \
+        bb sh -c 'exec /usr/bin/python3 /server.py >/out/received'
+    await "nsenter --net=$NETWORK curl -sf --noproxy '*' http://127.0.0.1:9200"
+}
+
 # publish TAG: pushes the directory `plugin` as 127.0.0.1:5000/test:TAG.
 publish() {
     tar -C plugin/rootfs -czf layer .
