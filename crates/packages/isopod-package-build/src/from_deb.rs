@@ -108,6 +108,15 @@ impl Conversion<'_> {
         let depends = dependencies(&deb)
             .into_iter()
             .filter_map(|alternatives| alternatives.into_iter().find(|name| known.contains(name)));
+
+        // A library built for glibc must not satisfy one of Alpine's programs. Only glibc's own have
+        // names that no such program needs.
+        let package::Derived { commands: mut provides, libraries, .. } =
+            package::derive(&deb.tree, &version);
+        if deb.field("Package") == "libc6" {
+            provides.extend(libraries);
+        }
+
         let info = PackageInfo {
             name: deb.field("Package").into(),
             description: deb.field("Description").into(),
@@ -117,8 +126,7 @@ impl Conversion<'_> {
             url: deb.field("Homepage").into(),
             build_time,
             depends: package::list(depends),
-            // Without `so:` names: a library built for glibc must not satisfy one of Alpine's programs.
-            provides: package::list(package::derive(&deb.tree, &version).commands),
+            provides: package::list(provides),
             replaces: package::list(deb.relations("Replaces").into_iter().flatten()),
             version: version.into(),
             ..PackageInfo::default()

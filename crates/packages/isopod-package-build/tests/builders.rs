@@ -126,6 +126,21 @@ fn debian_packages_are_converted_and_snapshots_keep_old_versions() {
 }
 
 #[test]
+fn of_debians_libraries_only_glibc_satisfies_a_program() {
+    check(
+        r#"for name in libc6 libother; do
+            mkdir -p $name/DEBIAN $name/usr/lib; cp /usr/lib/*-linux-gnu/libm.so.6 $name/usr/lib
+            printf 'Package: %s\nVersion: 1\nArchitecture: all\nMaintainer: m\nDescription: d\n' $name >$name/DEBIAN/control
+            dpkg-deb -Zgzip --root-owner-group --build $name $name.deb >/dev/null
+            isopod package from-deb --download=false --signing-key key $name.deb 2>/dev/null
+            echo "[$name]" $(tar -xzOf packages/*/$name-*.apk .PKGINFO 2>/dev/null | grep ^provides)
+        done"#,
+        "[libc6] provides = so:libm.so.6=6
+        [libother]",
+    );
+}
+
+#[test]
 fn recipes_build_reproducibly_in_a_container() {
     if !isopod_testkit::is_root() {
         return isopod_testkit::skip("recipes_build_reproducibly_in_a_container", "needs root");
@@ -181,7 +196,7 @@ fn an_apkbuild_is_built_and_split_in_a_container() {
         package() {
             mkdir -p "$pkgdir"/usr/bin "$pkgdir"/usr/lib "$pkgdir"/usr/include "$pkgdir"/usr/share/man/man1
             cp hello.1 "$pkgdir"/usr/share/man/man1; cp hello "$pkgdir"/usr/bin; cd "$pkgdir"/usr
-            touch include/hello.h lib/libh.so.1 'lib/an extra'; ln -s libh.so.1 lib/libh.so
+            touch include/hello.h lib/libh.la lib/libh.so.1 'lib/an extra'; ln -s libh.so.1 lib/libh.so
             mkdir share/nftables.avail; touch share/nftables.avail/hello.nft
             chmod +x bin/hello; chown greeter bin/hello
         }

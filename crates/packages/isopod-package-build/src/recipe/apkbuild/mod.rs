@@ -85,7 +85,7 @@ impl PackageBuild<'_> {
             let step = shell_words::join(["_split", subpackage.name, subpackage.function]);
             reports.push((subpackage.name, shell.report(subpackage.name, &step)?));
         }
-        shell.run("strip", "_strip")?;
+        shell.run("strip", "_drop_libtool_archives; _strip")?;
 
         let mut outputs = Vec::new();
         for (name, variables) in reports {

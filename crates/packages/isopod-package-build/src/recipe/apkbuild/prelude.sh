@@ -351,6 +351,10 @@ _split() {
 	[ -d "$subpkgdir" ] || die "the function $2 has put no file into $subpkgname"
 }
 
+_drop_libtool_archives() {
+	options_has libtool || find "$pkgbasedir" -type f -name '*.la' -exec rm {} +
+}
+
 _strip() {
 	if options_has '!strip' || [ "$arch" = noarch ]; then return; fi
 	local file
