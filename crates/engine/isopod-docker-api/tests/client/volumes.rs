@@ -78,6 +78,37 @@ fn pruning() {
     assert_eq!(daemon.ok(&["volume", "ls", "-q"]), "");
 }
 
+#[test]
+fn a_copy_keeps_acls_and_other_extended_attributes() {
+    let Some(daemon) = Daemon::start().filter(|daemon| !daemon.is_peer()) else { return };
+    daemon.ok(&["run", "--rm", "-v", "first:/v", "bb", "sh", "-c", "mkdir /v/d && touch /v/d/f"]);
+
+    // Version 2, and the entries of the owner, of the user 7, of the group, of the mask and of others.
+    let mut acl = 2_u32.to_le_bytes().to_vec();
+    for (tag, rights, id) in
+        [(1_u16, 6_u16, !0_u32), (2, 6, 7), (4, 0, !0), (16, 6, !0), (32, 0, !0)]
+    {
+        acl.extend([&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat());
+    }
+    let attributes = [
+        (".", "user.origin", &b"scanner"[..]),
+        ("d", "system.posix_acl_default", &acl),
+        ("d/f", "system.posix_acl_access", &acl),
+    ];
+    for (path, key, value) in attributes {
+        let path = daemon.path("data/volumes/first/_data").join(path);
+        rustix::fs::setxattr(path, key, value, rustix::fs::XattrFlags::empty()).expect("it is set");
+    }
+
+    daemon.ok(&["volume", "create", "-o", "from=first", "copy"]);
+    for (path, key, expected) in attributes {
+        let mut value = [0; 64];
+        let path = daemon.path("data/volumes/copy/_data").join(path);
+        let length = rustix::fs::getxattr(path, key, &mut value[..]).expect(key);
+        assert_eq!(&value[..length], expected, "{key}");
+    }
+}
+
 /// Kills the engine before a copy has its record, and after.
 #[test]
 fn a_copy_that_a_crash_cuts_is_whole_or_gone() {

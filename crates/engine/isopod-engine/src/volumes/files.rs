@@ -4,12 +4,17 @@
 
 use crate::Volume;
 use crate::error::{Error, Result};
+use isopod_archive::xattr;
 use isopod_images::Disk;
 use rustix::fs::{Mode, OFlags, openat};
+use rustix::io::Errno;
+use std::ffi::{CString, OsStr};
 use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use walkdir::WalkDir;
 
 /// The size that a volume was given.
 fn size(volume: &Volume) -> Result<Option<u64>> {
@@ -46,10 +51,41 @@ pub(crate) fn fill(volume: &Volume, staged: &Path, original: Option<&Volume>) ->
             Error::internal(format_args!("create {} from {}", volume.name, original.name))
                 .because(error)
         })?;
+        copy_attributes(&open()?, &into).map_err(failed("copy the extended attributes"))?;
         // A removal begins by moving the directory: if it is still there, no file was missed.
         open()?;
     }
     Ok(root)
+}
+
+/// Gives each copied file the ACLs and other extended attributes of its original. A container may
+/// write to the `original` meanwhile, so no link is followed out of it.
+fn copy_attributes(original: &File, copy: &OwnedFd) -> io::Result<()> {
+    let top = PathBuf::from(format!("/proc/self/fd/{}", copy.as_raw_fd()));
+    let open = |root: BorrowedFd<'_>, path: &Path| {
+        crate::tree::open(root, path.as_os_str().as_bytes(), OFlags::RDONLY | OFlags::DIRECTORY)
+    };
+
+    for entry in WalkDir::new(&top) {
+        let entry = entry?;
+        let path = entry.path().strip_prefix(&top).expect("the walk stays below its top");
+        let parent = path.parent().unwrap_or(path);
+        let name = CString::new(path.file_name().map_or(&b"."[..], OsStr::as_bytes))?;
+        let attributes = match open(original.as_fd(), parent) {
+            Err(Errno::NOENT | Errno::NOTDIR) => continue,
+            directory => xattr::all(directory?, &name)?,
+        };
+
+        for (key, value) in attributes {
+            // A security module gives each new file its own label.
+            let is_set = xattr::set(open(copy.as_fd(), parent)?, &name, &key, &value)?;
+            if !is_set && !key.starts_with(b"security.") {
+                let (key, path) = (String::from_utf8_lossy(&key), path.display());
+                return Err(io::Error::other(format!("the copy of {path} cannot have {key}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Makes durable what [`fill`] wrote: the volume's own file system, then the one that holds it.
