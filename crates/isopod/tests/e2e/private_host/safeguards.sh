@@ -83,6 +83,18 @@ up --accept abandon:web
 inside 'mkdir -p /app && touch /app/notes.sqlite3'
 remote rollback --accept abandon:web
 
+# The anonymous volume of a replica ends with its pod too.
+mkdir ../album && cd ../album || exit
+printf 'FROM demo\nRUN mkdir /uploads && touch -t 200001010000 /uploads/default.png\nVOLUME /uploads\n' >Dockerfile
+# shellcheck disable=SC2016
+echo 'services: {web: {build: ., stop_signal: SIGKILL, command: "sleep ${TIME:-9998}", restart: always, scale: 2}}' >compose.yaml
+up
+remote compose restart web
+inside 'touch /uploads/photo.png'
+fails '--accept abandon:web' remote compose restart web
+remote down --accept stop --accept abandon:web
+cd ../shop || exit
+
 # An engine that only the environment names selects no cluster, and neither is this machine's taken.
 fails 'which cluster is meant' env ISOPOD_HOST=ssh://server.test isopod down --cluster --accept stop
 fails 'which cluster is meant' env DOCKER_HOST=ssh://server.test isopod up --cluster

@@ -1,15 +1,28 @@
 //! `/containerChanges` and `/trash`: an application's data that only this node can see or move.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
 use http::{Method, StatusCode};
-use isopod_kube_pods::State;
+use isopod_kube_pods::{Pod, State};
+use isopod_kube_types::{Meta, Time};
+use isopod_kube_volumes::PodDirectory;
 use isopod_trash::{Error, Trash};
-use serde_json::Value;
+use serde_json::{Value, json};
+use walkdir::WalkDir;
 
 use super::{Parameters, Refusal, Response, json};
 use crate::agent::Agent;
+use crate::volumes::GROUP_VOLUME;
 use crate::worker::Worker;
 
-/// Returns the changes that a pod's running containers have made to their images' files.
+/// The entries of an `emptyDir` that are examined.
+const ENTRIES_MAX: usize = 100_000;
+/// The kind of an added file, in the Engine API.
+const ADDED: u8 = 1;
+
+/// Returns the changes that a pod's running containers have made to their images' files, and the files
+/// that they have written to an `emptyDir`, which also ends with the pod.
 pub(super) async fn changes(worker: &Worker) -> Result<Vec<Value>, Refusal> {
     let endpoint = worker.agent.options.engine_endpoint.clone().ok_or_else(no_engine)?;
     let engine = isopod_client::Client::new(endpoint, false, None);
@@ -21,7 +34,37 @@ pub(super) async fn changes(worker: &Worker) -> Result<Vec<Value>, Refusal> {
         let changes: Option<Vec<Value>> = changes.map_err(Refusal::internal)?;
         all.extend(changes.into_iter().flatten());
     }
+
+    let (pod, directory) = (worker.pod(), worker.directory.clone());
+    let written = tokio::task::spawn_blocking(move || written_files(&pod, &directory)).await;
+    let written = written.map_err(Refusal::internal)?.into_iter();
+    all.extend(written.map(|path| json!({"Kind": ADDED, "Path": path.to_string_lossy()})));
     Ok(all)
+}
+
+/// Returns the containers' paths of the files in a pod's own `emptyDir` volumes on disk. Those that were
+/// copied from an image are older than the pod.
+fn written_files(pod: &Pod, directory: &PodDirectory) -> Vec<PathBuf> {
+    let created_s = pod.meta().creation_timestamp.map_or(0, Time::seconds);
+    let is_own_directory = |name: &str| {
+        let volume = pod.spec().volumes.iter().find(|volume| volume.name == name);
+        let source = volume.and_then(|volume| volume.empty_dir.as_ref());
+        name != GROUP_VOLUME && source.is_some_and(|source| source.medium.is_empty())
+    };
+
+    let mut files = Vec::new();
+    let mounts = pod.spec().containers.iter().flat_map(|container| &container.volume_mounts);
+    for mount in mounts.filter(|mount| !mount.read_only && is_own_directory(&mount.name)) {
+        let top = directory.volume("empty-dir", &mount.name);
+        // Files come and go meanwhile.
+        for entry in WalkDir::new(&top).into_iter().flatten().take(ENTRIES_MAX) {
+            if entry.metadata().is_ok_and(|it| it.is_file() && it.mtime() >= created_s) {
+                let inner = entry.path().strip_prefix(&top).expect("the walk stays below its top");
+                files.push(Path::new(&mount.mount_path).join(inner));
+            }
+        }
+    }
+    files
 }
 
 /// Serves this node's part of an entry of the cluster's trash. `GET` lists its targets, `DELETE` erases it,
