@@ -73,6 +73,15 @@ fails 'does not know this token' client apps
 kinds() { isopod site tokens ls -o json | jq -c 'map(.kind) | sort'; }
 isopod site people add --role shop=viewer guest
 is '["invitation","token"]' kinds
+
+# A recovery names the people who return with it, since one may have left after the backup.
+export RESTIC_PASSWORD=test RESTIC_REPOSITORY=/var/lib/repository
+cp -r "${BASH_SOURCE[0]%/*}/../../../../operations/isopod-backup/testdata/repository" "$RESTIC_REPOSITORY"
+isopod backup
+mv /var/lib/isopod/access/accounts.json .
+isopod restore --dry-run 2>&1 | grep 'admit  *guest (.*shop.*people rm guest'
+mv accounts.json /var/lib/isopod/access
+
 is 'The API has no domain' isopod site expose --off
 is '["token"]' kinds
 ISOPOD_TOKEN=$viewer fails 'cannot reach' client apps

@@ -7,8 +7,10 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use isopod_app_api::Role;
 use isopod_client::api::apps::{ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE};
 use isopod_restic::{Difference, Error};
+use serde::Deserialize;
 
 use super::{Outline, Session};
 use crate::engine::resolved;
@@ -22,6 +24,7 @@ const PROXY: &str = "proxy";
 /// The paths of the data root whose files are never replaced, so that a restore erases no entry of the
 /// audit log, and revives no person or link that was removed.
 const ACCESS_PATHS: [&str; 3] = [ACCOUNTS_FILE, AUDIT_DIRECTORY, GIT_LINKS_FILE];
+const ACCOUNTS_VERSION: u32 = 1;
 
 impl Session<'_> {
     /// Describes the restore of data, and returns whether anything must be written.
@@ -52,6 +55,9 @@ impl Session<'_> {
         if is_access && target.try_exists()? {
             outline.step("keep", format!("{name}: this machine has its own"));
             return Ok(false);
+        }
+        if target == self.engine_root.join(ACCOUNTS_FILE) {
+            self.plan_people(data, outline)?;
         }
         if self.moves_data_root(data, target)? {
             let reason = "the saved one has another data-root, which would hide the restored data";
@@ -97,6 +103,32 @@ impl Session<'_> {
             format!("{name}: replacing it would also delete {}; move that away", other.display())
         }));
         Ok(true)
+    }
+
+    /// Names the people who can sign in again. One may have been removed since the backup.
+    fn plan_people(&self, data: &Data, outline: &mut Outline) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Accounts {
+            people: Vec<Person>,
+        }
+        #[derive(Deserialize)]
+        struct Person {
+            name: String,
+            role: Role,
+        }
+
+        let saved = match self.reader.read(&data.saved_path()) {
+            // Staging reports the damage, and restores nobody.
+            Err(Error::Damaged(_)) => return Ok(()),
+            saved => saved?,
+        };
+        let accounts: Accounts = isopod_base::stored::decode(&saved, ACCOUNTS_VERSION)
+            .context("cannot read the saved people")?;
+        for Person { name, role } in accounts.people {
+            let advice = format!("`isopod site people rm {name}` if they have left since");
+            outline.step("admit", format!("{name} ({role}): {advice}"));
+        }
+        Ok(())
     }
 
     /// Names the stored variables that the saved record of an application lacks, or has with another value.
