@@ -2,6 +2,7 @@
 //! the compose file does not know of labels' routes or of other projects.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use isopod_client::api::ProxyRoute;
@@ -146,6 +147,16 @@ impl Losses {
             "it watches {other} too: add one to the new machine with `isopod site alerts add`"
         );
         self.add(&format!("heartbeat {name}"), &reason);
+    }
+
+    /// Adds the visitors of a route that cannot tell them apart while the old machine forwards them.
+    pub(super) fn add_visitors(&mut self, domains: &str, old_addresses: &[IpAddr]) {
+        let addresses = Vec::from_iter(old_addresses.iter().map(IpAddr::to_string)).join(", ");
+        let reason = format!(
+            "until DNS has changed, allow and rate_limit see only the old machine: first deploy with \
+             its address ({addresses}) in trusted_proxies"
+        );
+        self.add(&format!("visitors of {domains}"), &reason);
     }
 
     fn add(&mut self, subject: &str, reason: &str) {

@@ -171,6 +171,12 @@ impl RouteOptions {
         self.redirect_target.as_deref() == Some(host)
     }
 
+    /// Reports whether `trusted_proxies` has an address.
+    #[must_use]
+    pub fn trusts(&self, address: std::net::IpAddr) -> bool {
+        self.trusted_proxies.iter().any(|subnet| subnet.contains(address))
+    }
+
     /// Adds the options to a route.
     pub fn apply(&self, route: &mut Route, https_port: u16) {
         let middlewares = self.middlewares(route.path.text(), https_port);

@@ -136,6 +136,16 @@ pub(super) fn comment(project: &str) -> String {
 /// Returns the IPv4 addresses of this machine's network cards. They are only further ways to try,
 /// so a machine without the program `ip` has none.
 fn card_addresses() -> Vec<IpAddr> {
+    addresses_of(|interface| interface.join("device").exists())
+}
+
+/// Returns the IPv4 addresses from which this machine may reach another.
+pub(super) fn outer_addresses() -> Vec<IpAddr> {
+    addresses_of(|interface| !interface.ends_with("lo") && !interface.join("bridge").exists())
+}
+
+/// `is_chosen` gets an interface's directory in sysfs.
+fn addresses_of(is_chosen: fn(&Path) -> bool) -> Vec<IpAddr> {
     let mut command = Command::new("ip");
     command.args(["-o", "address", "show"]);
     let listing = output_of(command).unwrap_or_default();
@@ -143,9 +153,8 @@ fn card_addresses() -> Vec<IpAddr> {
     let parse = |line: &str| -> Option<IpAddr> {
         let words = Vec::from_iter(line.split_whitespace());
         let [_, interface, "inet", network, ..] = words[..] else { return None };
-        let is_card = Path::new("/sys/class/net").join(interface).join("device").exists();
         let address = network.split('/').next()?.parse().ok()?;
-        is_card.then_some(address)
+        is_chosen(&Path::new("/sys/class/net").join(interface)).then_some(address)
     };
     listing.lines().filter_map(parse).collect()
 }

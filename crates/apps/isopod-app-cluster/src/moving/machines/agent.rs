@@ -44,6 +44,8 @@ pub(super) enum Request {
     Look(BTreeSet<PathBuf>),
     /// Answers with the machine's [`Safeguards`].
     Safeguards,
+    /// Answers with the addresses from which the machine may reach another.
+    Addresses,
 
     // On the source.
     /// Answers with the public part of a new key.
@@ -246,6 +248,7 @@ impl Machine {
             }
             Request::Look(paths) => json!(look(paths)?),
             Request::Safeguards => json!(Safeguards::of_this_machine()?),
+            Request::Addresses => json!(access::outer_addresses()),
             Request::ImportSafeguards(safeguards) => json!(safeguards.add_here()?),
             Request::CreateKey => json!(access::create_key(files)?),
             Request::Connect { logins, host_keys } => json!(self.connect(logins, &host_keys)?),

@@ -10,9 +10,10 @@ use anyhow::Result;
 use isopod_client::Client;
 use isopod_client::api::apps::FORWARD_LABEL;
 use isopod_client::api::{RemoveOptions, optional};
-use isopod_compose::labels;
-use isopod_compose_executor::{Labeled, all_containers, containers};
+use isopod_compose::{Project, labels};
+use isopod_compose_executor::{Labeled, all_containers, containers, routes};
 use isopod_docker_types::{ContainerCreateRequest, ContainerSummary};
+use isopod_proxy::settings::RouteSpec;
 
 use super::super::record::Container;
 
@@ -21,6 +22,22 @@ const DOMAIN_LABEL: &str = "isopod.proxy.domain";
 
 pub(super) fn has_domain(container: &ContainerSummary) -> bool {
     container.labels.contains_key(DOMAIN_LABEL)
+}
+
+/// Returns the routes that judge a visitor by the address. The new machine sees only the old one's.
+pub(super) fn routes_by_address(project: &Project) -> Result<Vec<RouteSpec>> {
+    let mut all = Vec::new();
+    for service in project.services.values() {
+        all.extend(routes::of(service)?);
+    }
+    let has = |route: &RouteSpec, key: &str| route.values.get(key).is_some_and(|it| it != "off");
+    all.retain(|route| has(route, "allow") || has(route, "rate_limit"));
+    Ok(all)
+}
+
+/// Reports whether a route believes one of these addresses about its visitors.
+pub(super) fn trusts(route: &RouteSpec, addresses: &[IpAddr]) -> bool {
+    addresses.iter().any(|address| route.options.trusts(*address))
 }
 
 /// Creates the missing forwarders of a project's services, and returns the names of all.

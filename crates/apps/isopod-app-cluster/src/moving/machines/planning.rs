@@ -6,6 +6,7 @@ mod history;
 mod mounts;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
@@ -136,6 +137,13 @@ impl<'a> Planner<'a> {
         let mut losses = Losses::default();
         losses.add_engine_peers(engine, name, &self.containers).await?;
         losses.add_engine_layers(engine, &self.containers).await?;
+        let guarded = forwarder::routes_by_address(self.project)?;
+        if !guarded.is_empty() {
+            let addresses: Vec<IpAddr> = self.source.agent.call(&Request::Addresses).await?;
+            for route in guarded.iter().filter(|route| !forwarder::trusts(route, &addresses)) {
+                losses.add_visitors(&route.hosts.join(", "), &addresses);
+            }
+        }
         let all = engine.containers().list(false, &Filters::default()).await?;
         if let Some(other) = all.iter().find(|it| self.containers.iter().all(|own| own.id != it.id))
         {

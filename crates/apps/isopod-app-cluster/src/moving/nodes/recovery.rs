@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use isopod_app_move::transfer::Transfer;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::PROJECT_LABEL;
@@ -13,7 +13,6 @@ use isopod_kube_workload::WORKLOAD_LABEL;
 use tokio::time::sleep;
 
 use super::{POLL_INTERVAL, Request, keeps_running, list_pods, say};
-use crate::compose::warn;
 
 /// The time for a pod to give up on its connection to the lost node, and to start again.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -21,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 const SCHEDULING_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Waits for the pods of the compose projects that use a transfer's data, or have a pod among those
-/// that have `left`. It only warns of those that stay unready, since the node has been replaced.
+/// that have `left`. It fails if one stays unready, although the node has been replaced.
 pub(super) async fn await_projects(
     client: &Client,
     request: &Request,
@@ -31,13 +30,8 @@ pub(super) async fn await_projects(
     let began = Instant::now();
     let mut announced = BTreeSet::new();
     loop {
-        let pods = match list_pods(client, &Query::default()).await {
-            Ok(pods) => pods,
-            Err(error) => {
-                warn(format!("cannot check that the other services are ready: {error:#}"));
-                return Ok(());
-            }
-        };
+        let pods = list_pods(client, &Query::default()).await;
+        let pods = pods.context("the node is replaced, but its services cannot be checked")?;
         let users = pods.iter().filter(|pod| transfer.is_used_by(pod));
         let projects = BTreeSet::from_iter(users.chain(left).filter_map(project));
         let is_affected = |pod: &Pod| project(pod).is_some_and(|it| projects.contains(&it));
@@ -45,9 +39,8 @@ pub(super) async fn await_projects(
 
         let waited = began.elapsed();
         if unready.iter().all(|pod| waited >= patience(pod).min(request.wait_timeout)) {
-            for pod in unready {
-                warn(describe(pod));
-            }
+            let problems = Vec::from_iter(unready.into_iter().map(describe));
+            ensure!(problems.is_empty(), "the node is replaced, but {}", problems.join(", and "));
             return Ok(());
         }
 
