@@ -15,4 +15,7 @@ pub struct CreateFork {
     pub checkpoint: Option<String>,
     /// The seconds after which the server deletes it. The default is a day, and the limit a week.
     pub lifetime_s: Option<u64>,
+    /// The application or preview that gets the fork's data, once each `x-isopod-scrub` has succeeded.
+    /// The fork is then deleted.
+    pub into: Option<String>,
 }

@@ -5,12 +5,13 @@ use isopod_app_api::{Change, CreateFork};
 use isopod_base::units::parse_duration;
 use isopod_command::{Flag, Operands, Parsed, text};
 
-use crate::flags::PROJECT_WITH_SHORT_FORMS;
+use crate::flags::{ACCEPT, PROJECT_WITH_SHORT_FORMS};
 use crate::{Backend, Description, Site};
 
 static FLAGS: &[Flag] = &[
     text("at", ' ', "Use the last checkpoint before this time: RFC 3339, or an age such as 3h"),
     text("checkpoint", ' ', "Use this checkpoint, from `isopod checkpoints`"),
+    text("into", ' ', "Scrub the data, and give it to this application or preview"),
     text("label", ' ', "Name it APP--fork--LABEL (default: a random label)"),
     text("lifetime", ' ', "Delete it after this time (default: 24h, at most 168h)"),
 ];
@@ -26,8 +27,9 @@ pub const FORK: Description = Description {
     examples: &[
         ("fork --host ssh://me@server shop", "Try something on the present data"),
         ("fork shop --at 12h", "Look at last night's rows"),
+        ("fork shop --into shop-staging", "Give staging a scrubbed copy of the data"),
     ],
-    flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS],
+    flags: &[FLAGS, ACCEPT, PROJECT_WITH_SHORT_FORMS],
     operands: Operands::AtMost(1),
     ..Description::DEFAULT
 };
@@ -47,6 +49,7 @@ pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
         label: text("label"),
         at: text("at"),
         checkpoint: text("checkpoint"),
+        into: text("into"),
         lifetime_s: lifetime.map(|it| it.as_secs()),
     };
     site.change(site.request(Change::Fork(terms))).await.map(|_| 0)

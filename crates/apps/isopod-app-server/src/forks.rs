@@ -24,8 +24,19 @@ const LIFETIME_MAX_S: u64 = 7 * DAY_S;
 /// Reads the terms of `fork`.
 pub(crate) fn parse(application: &str, terms: &CreateFork) -> Result<ForkRequest, Problem> {
     let invalid = |message: &str| Problem::new(Code::Invalid, message);
-    let CreateFork { label, at, checkpoint, lifetime_s } = terms.clone();
+    let CreateFork { label, at, checkpoint, lifetime_s, into } = terms.clone();
 
+    if let Some(target) = &into {
+        check_name(target)?;
+        if target == application || is_fork(target) {
+            return Err(invalid("--into takes another application or a preview, and no fork"));
+        }
+        if label.is_some() || lifetime_s.is_some() {
+            return Err(invalid(
+                "--into leaves no fork, so it takes neither --label nor --lifetime",
+            ));
+        }
+    }
     if let Some(label) = &label {
         check_name(&fork_name(application, label))?;
         if label.is_empty() || label == REHEARSAL_LABEL {
@@ -49,7 +60,7 @@ pub(crate) fn parse(application: &str, terms: &CreateFork) -> Result<ForkRequest
         })?),
         (Some(_), Some(_)) => return Err(invalid("--at and --checkpoint are incompatible")),
     };
-    Ok(ForkRequest { label, start, lifetime_s })
+    Ok(ForkRequest { label, start, lifetime_s, into })
 }
 
 fn parse_time(text: &str) -> Option<Timestamp> {

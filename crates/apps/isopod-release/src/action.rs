@@ -57,6 +57,7 @@ pub enum Action {
 }
 
 /// The request of `rollback`.
+#[derive(Default)]
 pub struct Rollback {
     /// The release to return to. The default is the last good one.
     pub to: Option<u64>,

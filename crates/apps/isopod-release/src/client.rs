@@ -22,11 +22,22 @@ pub(crate) struct Peer<'a> {
     audience: &'a dyn Audience,
     transcript: Mutex<Transcript>,
     secrets: Mutex<Secrets>,
+    /// Those of a fork's production. The fork runs with them, and stores none.
+    inherited: Secrets,
 }
 
 impl<'a> Peer<'a> {
     pub(crate) fn new(audience: &'a dyn Audience) -> Self {
-        Self { audience, transcript: Mutex::default(), secrets: Mutex::default() }
+        Self::of_fork(audience, Secrets::default())
+    }
+
+    pub(crate) fn of_fork(audience: &'a dyn Audience, inherited: Secrets) -> Self {
+        Self { audience, transcript: Mutex::default(), secrets: Mutex::default(), inherited }
+    }
+
+    /// Returns a text that quotes a container, without the stored values.
+    pub(crate) fn concealed(&self, text: String) -> String {
+        self.inherited.conceal(lock(&self.secrets).conceal(text))
     }
 
     /// Conceals these values in the output of hooks from now on.
@@ -61,7 +72,7 @@ impl<'a> Peer<'a> {
         let mut text = String::from_utf8_lossy(&event.text()).into_owned();
         // A hook's output may hold secrets.
         if matches!(event, Event::Output(_)) {
-            text = lock(&self.secrets).conceal(text);
+            text = self.concealed(text);
         } else {
             tracing::debug!("{}", text.trim());
         }

@@ -16,6 +16,8 @@ pub struct ForkRequest {
     pub start: Start,
     /// The time after which it is deleted.
     pub lifetime_s: u64,
+    /// The application that gets its data after a scrub, which ends the fork.
+    pub into: Option<String>,
 }
 
 /// The checkpoint from which a fork starts.

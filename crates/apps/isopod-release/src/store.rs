@@ -29,6 +29,7 @@ const TASK_FILE: &str = "task.json";
 const HOLDS_FILE: &str = "holds.json";
 /// The engine looks for this file at boot.
 const HALTED_FILE: &str = "halted.json";
+const COPIED_FILE: &str = "copied.json";
 
 /// The work of the open transaction, which outlives its client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -125,6 +126,9 @@ impl Store {
         // The lack of a mark clears none, since the other's data may be only a part.
         if let Some(id) = other.incomplete_mark()? {
             self.mark_incomplete(&id)?;
+        }
+        if let Some(source) = other.data_source()? {
+            self.mark_copy(&source)?;
         }
         self.save_outputs(&other.outputs()?)?;
         self.save(&application)?;
@@ -376,6 +380,18 @@ impl Store {
 
     fn incomplete_mark(&self) -> Result<Option<String>> {
         let file = read::<Versioned<String>>(&self.directory.join(INCOMPLETE_FILE))?;
+        Ok(file.map(|file| file.content))
+    }
+
+    /// Notes that the application is about to get a copy of another's data.
+    pub(crate) fn mark_copy(&self, source: &str) -> Result<()> {
+        let marker = Versioned { version: VERSION, content: source };
+        self.write(&self.directory.join(COPIED_FILE), &marker)
+    }
+
+    /// Returns the application that [`Self::mark_copy`] has named.
+    pub(crate) fn data_source(&self) -> Result<Option<String>> {
+        let file = read::<Versioned<String>>(&self.directory.join(COPIED_FILE))?;
         Ok(file.map(|file| file.content))
     }
 

@@ -131,7 +131,7 @@ pub fn open_installers(project: &Project) -> Result<BTreeSet<String>> {
 }
 
 /// Reports whether a service has a route without a guard, or a port beyond the loopback address.
-fn is_open(service: &Service) -> Result<bool> {
+pub fn is_open(service: &Service) -> Result<bool> {
     let is_barrier = |(key, value): (&String, &String)| {
         (GUARDS.contains(&&**key) || key == "redirect_to") && value != "off"
     };

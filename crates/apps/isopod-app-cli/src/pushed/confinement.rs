@@ -324,6 +324,7 @@ fn allow_only(node: &Node, place: &str, allowed: &str) -> Result<()> {
             || [
                 "x-isopod-publish-all",
                 "x-isopod-run-once",
+                "x-isopod-scrub",
                 super::preview::ONLINE_FIELD,
                 preview_domains::FIELD,
             ]

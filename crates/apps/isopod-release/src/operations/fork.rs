@@ -7,9 +7,9 @@ use isopod_app::{
     Application, Checkpoint, CheckpointReason, Fork, Inventory, Message, Options, Release,
     Submission, fork_name,
 };
-use isopod_app_service::Requester;
 use isopod_app_service::checkpoint::State;
 use isopod_app_service::fork::{self, Definition, Held, HostPath, PATH_CONTENT, Seed};
+use isopod_app_service::{Requester, Secrets};
 use isopod_base::Digest;
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
@@ -31,6 +31,7 @@ use crate::engine::resolve;
 use crate::error::{Error, Result};
 use crate::forks::{ForkRequest, Start};
 use crate::lifecycle::{Images, Lifecycle, Verb};
+use crate::site::EngineSite;
 use crate::store::Goal;
 
 /// The last line of a first release's failure. For a fork it would read as if it were about production.
@@ -50,16 +51,23 @@ pub(super) struct Blueprint<'a> {
     pub(super) applied: Option<&'a BTreeSet<String>>,
     pub(super) upgrades: &'a [Upgrade],
     pub(super) wait_timeout_s: Option<u64>,
+    /// Whether it keeps production's routes, under its own domains.
+    pub(super) has_routes: bool,
     pub(super) expires: Timestamp,
 }
 
 impl Worker<'_> {
     /// Starts a fork. Production is locked only for a new checkpoint.
-    pub(super) async fn fork(&self, requester: Requester, request: &ForkRequest) -> Result<()> {
+    pub(super) async fn fork(
+        &self,
+        requester: Requester,
+        request: &ForkRequest,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
         // The successor of an interrupted worker must arrive at the same name.
         let random = format!("{:.6}", Digest::sha256(requester.id.as_bytes()).hex());
         let name = fork_name(self.engine.name, request.label.as_ref().unwrap_or(&random));
-        let peer = Peer::new(self.peer);
+        let peer = self.peer_of_fork().await?;
         let copy = Worker::new(self.engine.client, self.directories, &name, &peer)?;
 
         let _lock = copy.locks.acquire(&requester.author, &peer, || !peer.has_left()).await?;
@@ -70,13 +78,13 @@ impl Worker<'_> {
             copy.erase_fork().await?;
         }
 
+        if let Some(target) = &request.into {
+            return Box::pin(self.copy_into(target, &copy, requester, &request.start, accepted))
+                .await;
+        }
+
         let checkpoint = self.open_start(&requester, &request.start).await?;
-        let Some((release, model)) = checkpoint.state::<State<Model>>()?.release else {
-            let (name, id) = (self.engine.name, &checkpoint.id);
-            return Err(Error::Failed(format!(
-                "{name} was down at checkpoint {id}: choose another"
-            )));
-        };
+        let (release, model) = release_of(self.engine.name, &checkpoint)?;
         let lifetime_ns = i128::from(request.lifetime_s) * 1_000_000_000;
         let blueprint = Blueprint {
             application: self.engine.name,
@@ -86,6 +94,7 @@ impl Worker<'_> {
             applied: None,
             upgrades: &[],
             wait_timeout_s: None,
+            has_routes: true,
             expires: Timestamp::from_nanos(Timestamp::now().nanos() + lifetime_ns),
         };
 
@@ -96,10 +105,20 @@ impl Worker<'_> {
         } else if !matches!(started, Err(Error::Interrupted)) {
             copy.announce_fork(&blueprint).await?;
         }
-        started
+        started.map(drop)
     }
 
-    async fn open_start(&self, requester: &Requester, start: &Start) -> Result<OpenCheckpoint> {
+    /// Returns the peer for a fork of this application.
+    pub(super) async fn peer_of_fork(&self) -> Result<Peer<'_>> {
+        let secrets = Secrets::read(&EngineSite::new(self), &self.store.load()?).await?;
+        Ok(Peer::of_fork(self.peer, secrets))
+    }
+
+    pub(super) async fn open_start(
+        &self,
+        requester: &Requester,
+        start: &Start,
+    ) -> Result<OpenCheckpoint> {
         let name = self.engine.name;
         let id = match start {
             Start::Now => {
@@ -113,11 +132,12 @@ impl Worker<'_> {
     }
 
     /// Gives this worker's application, which is a fork, its record, its data and its release.
+    /// Returns its project.
     pub(super) async fn start_fork(
         &self,
         requester: Requester,
         blueprint: &Blueprint<'_>,
-    ) -> Result<()> {
+    ) -> Result<Project> {
         let Blueprint { checkpoint, model, .. } = *blueprint;
         let size_bytes = checkpoint.map_or(0, |it| it.size_bytes);
         if !self.checkpoints().can_spare(size_bytes) {
@@ -131,6 +151,11 @@ impl Worker<'_> {
         let held = Vec::from_iter(items.iter().map(|item| describe(item)));
         let production = model.project(blueprint.application, &[]);
         let mut definition = fork::define(&production, self.engine.name, &held, &examine);
+        if !blueprint.has_routes {
+            for service in definition.project.services.values_mut() {
+                service.node.remove("x-isopod");
+            }
+        }
         self.add_lacking_volumes(&mut definition, &production, &held).await?;
         if let Some(checkpoint) = checkpoint {
             for gap in &checkpoint.gaps {
@@ -170,8 +195,10 @@ impl Worker<'_> {
         let mut proposal = self.plan_release(&situation, goal, submission).await?;
         proposal.work.upgrades = blueprint.upgrades.to_vec();
         match self.transact(application, &findings, proposal, requester).await {
-            Err(Error::Failed(text)) => Err(Error::Failed(text.replace(NO_RETURN, ""))),
-            result => result,
+            Err(Error::Failed(text)) => {
+                Err(Error::Failed(self.peer.concealed(text.replace(NO_RETURN, ""))))
+            }
+            result => result.map(|()| definition.project),
         }
     }
 
@@ -292,6 +319,13 @@ impl Worker<'_> {
         down.run(self.engine.client, self.engine.name, &quiet, async |_| Ok(())).await?;
         self.store.forget()
     }
+}
+
+/// Returns the release of an application's checkpoint, with its definitions.
+pub(super) fn release_of(name: &str, checkpoint: &OpenCheckpoint) -> Result<(Release, Model)> {
+    checkpoint.state::<State<Model>>()?.release.ok_or_else(|| {
+        Error::Failed(format!("{name} was down at checkpoint {}: choose another", checkpoint.id))
+    })
 }
 
 /// Returns the goal of a fork's only release, which has at most one container of each service.

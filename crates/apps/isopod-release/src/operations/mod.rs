@@ -9,6 +9,7 @@ mod plan;
 mod postgres;
 mod rehearsal;
 mod review;
+mod scrub;
 mod transact;
 mod trash;
 mod undo;
@@ -32,6 +33,7 @@ pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
 pub(crate) use self::postgres::{Upgrade, upgrade};
 pub use self::review::is_anonymous;
+use self::undo::Jobs;
 use crate::action::{Action, Directories, Rollback};
 use crate::client::Peer;
 use crate::engine::Engine;
@@ -78,7 +80,9 @@ impl<'a> Worker<'a> {
                 let goal = self.check(submission, accepted).await?;
                 return self.review_upgrades(&self.store.load()?, &goal, accepted).await.map(drop);
             }
-            Action::Fork(request) => return Box::pin(self.fork(requester, request)).await,
+            Action::Fork(request) => {
+                return Box::pin(self.fork(requester, request, accepted)).await;
+            }
             Action::Cancel => return self.cancel(&author).await,
             Action::Erase(id) => return self.erase(id),
             Action::TakeCheckpoint(reason) => {
@@ -209,6 +213,7 @@ impl<'a> Worker<'a> {
         if goal.model.services.is_empty() {
             return Err(Error::Failed("no service selected".to_owned()));
         }
+        self.check_visitors(&goal.model)?;
         self.review_release(&mut goal, submission, accepted).await?;
         self.engine.check_host(&goal, submission).await?;
         Ok(goal)
@@ -259,8 +264,9 @@ impl<'a> Worker<'a> {
             };
             match source {
                 DataSource::Checkpoint(id) => {
-                    return Box::pin(self.return_to_checkpoint(requester, &id, rollback, accepted))
-                        .await;
+                    let returned =
+                        self.return_to_checkpoint(requester, &id, rollback, Jobs::Skip, accepted);
+                    return Box::pin(returned).await;
                 }
                 DataSource::Backup(DataTarget { backup_id, release }) => {
                     rollback.to = Some(release);

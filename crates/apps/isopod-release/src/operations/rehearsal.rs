@@ -12,7 +12,6 @@ use isopod_transaction::checkpoints::is_covered;
 
 use super::Worker;
 use super::fork::Blueprint;
-use crate::client::Peer;
 use crate::error::{Error, Result};
 use crate::store::Task;
 
@@ -72,7 +71,7 @@ impl Worker<'_> {
     ) -> Result<()> {
         let author = &requester.author;
         let name = fork_name(self.engine.name, REHEARSAL_LABEL);
-        let peer = Peer::new(self.peer);
+        let peer = self.peer_of_fork().await?;
         let copy = Worker::new(self.engine.client, self.directories, &name, &peer)?;
         let _lock = copy.locks.acquire(author, &peer, || true).await?;
         // An interrupted worker may have left one.
@@ -97,6 +96,7 @@ impl Worker<'_> {
             applied: Some(&proposal.applied),
             upgrades: &proposal.work.upgrades,
             wait_timeout_s: proposal.work.goal.options.wait_timeout_s,
+            has_routes: true,
             // It lasts for as long as its lock is held.
             expires: Timestamp::now(),
         };
@@ -107,7 +107,7 @@ impl Worker<'_> {
         if result.is_ok() && self.locks.is_canceled(&requester.id) {
             return Err(Error::Failed(service::CANCELED.to_owned()));
         }
-        result
+        result.map(drop)
     }
 
     /// Reports how long each job has run, and the state of each other service.

@@ -19,6 +19,8 @@ impl Worker<'_> {
         mut proposal: Proposal<Model, Task>,
         requester: Requester,
     ) -> Result<()> {
+        self.check_visitors(&proposal.model)?;
+
         // A release that fails may have written to its volumes too.
         if let Some(inventory) = &proposal.work.inventory {
             adopt::widen(&mut application.inventory, inventory);

@@ -38,6 +38,15 @@ enum Fate {
     Keep(String),
 }
 
+/// Whether a return runs the release's jobs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Jobs {
+    /// They had run on this data.
+    Skip,
+    /// The data is another application's, and may lack their migrations.
+    Run,
+}
+
 impl Worker<'_> {
     /// Returns the data and the services to a checkpoint. A dry run only reports the plan.
     pub(super) async fn return_to_checkpoint(
@@ -45,6 +54,7 @@ impl Worker<'_> {
         requester: Requester,
         id: &str,
         rollback: Rollback,
+        jobs: Jobs,
         accepted: &BTreeSet<String>,
     ) -> Result<()> {
         let name = self.engine.name;
@@ -70,7 +80,8 @@ impl Worker<'_> {
         self.restore_copies(&checkpoint).await?;
 
         let situation = Situation { application: &application, survey: &survey };
-        let mut proposal = self.propose_return(&situation, &state, rollback.options, hints).await?;
+        let mut proposal =
+            self.propose_return(&situation, &state, rollback.options, jobs, hints).await?;
         state
             .complete(&mut EngineSite::new(self), &application, id, accepted, &mut proposal)
             .await?;
@@ -186,6 +197,7 @@ impl Worker<'_> {
         situation: &Situation<'_>,
         state: &State<Model>,
         options: Options,
+        jobs: Jobs,
         hints: &Model,
     ) -> Result<Proposal<Model, Task>> {
         let current = situation.application.current_release();
@@ -202,6 +214,12 @@ impl Worker<'_> {
         };
 
         let mut goal = return_goal(release, model.clone(), |_| true, options);
+        if jobs == Jobs::Run {
+            let all = release.services.iter().map(|(name, it)| (name.clone(), it.replicas));
+            goal.options.scale = all.collect();
+            goal.options.services = release.services.keys().cloned().collect();
+            goal.is_return = false;
+        }
         situation.keep_replicas(&mut goal);
         goal.removed = current.map(|it| history::added_since(it, release)).unwrap_or_default();
         super::add_missing_variables(&mut goal.model, hints);
