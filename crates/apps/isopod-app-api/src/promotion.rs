@@ -16,7 +16,7 @@ pub struct ImageList {
 }
 
 /// The image of a service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Image {
     /// The name by which the service has got it.
     pub name: String,
@@ -25,6 +25,9 @@ pub struct Image {
     /// The digests of its layers, the lowest first.
     #[serde(default)]
     pub layers: Vec<String>,
+    /// The digest of the service's build arguments and target. A viewer does not get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<String>,
 }
 
 /// The release whose images another application takes. They must be on that one's server.

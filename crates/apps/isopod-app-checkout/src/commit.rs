@@ -84,9 +84,13 @@ impl Provenance {
     }
 
     /// Fails if a project would use a Git LFS pointer or an empty submodule. With `builds`, the contexts
-    /// of its builds count too.
+    /// of its builds count too. Without a commit, it also fails if a copy would have an environment file.
     pub fn check_fetched(&self, project: &Project, builds: bool) -> Result<()> {
-        self.unfetched(&project.directory)?.check(project, builds)
+        self.unfetched(&project.directory)?.check(project, builds)?;
+        match self.commit(&project.directory)? {
+            Some(_) => Ok(()),
+            None => crate::uncommitted::check_copies(project),
+        }
     }
 
     /// Like [`Self::check_fetched`], for a build outside a compose project.

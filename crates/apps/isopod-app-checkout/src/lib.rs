@@ -17,6 +17,7 @@ mod promotion;
 mod received;
 #[cfg(test)]
 mod tests;
+mod uncommitted;
 mod unfetched;
 
 pub use commit::{
@@ -24,6 +25,7 @@ pub use commit::{
     parse_commit, trace_fetched,
 };
 pub use parcel::{Loaded, Parcel};
-pub use promotion::promoted_image;
+pub use promotion::{build_digest, other_builds, promoted_image};
 pub use received::Upload;
+pub use uncommitted::has_files;
 pub use unfetched::Unfetched;

@@ -13,7 +13,7 @@ use isopod_compose_files::{
 
 use crate::content::{Conversions, not_utf8};
 use crate::inputs::{Inputs, environment_files, optional_files, written_paths};
-use crate::{Provenance, git, has_tracked_files};
+use crate::{Provenance, git, has_files, has_tracked_files};
 
 /// The value of a stored variable while a client looks for paths. It is valid as a number too.
 const STAND_IN: &str = "1";
@@ -211,8 +211,12 @@ fn origin_of(loaded: &Loaded, inputs: &Inputs, top: &Top) -> Result<Origin> {
 
     let written = written_paths(project);
     let mut tracked = Vec::new();
-    for path in written.iter().filter(|_| commit.is_some()) {
-        tracked.extend(has_tracked_files(directory, path)?.then_some(path));
+    for path in &written {
+        let is_own = match commit {
+            Some(_) => has_tracked_files(directory, path)?,
+            None => path.starts_with(directory) && has_files(path),
+        };
+        tracked.extend(is_own.then_some(path));
     }
     Ok(Origin {
         checkout: directory.display().to_string(),

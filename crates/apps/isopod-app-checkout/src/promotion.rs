@@ -1,7 +1,11 @@
 //! Decides which services take their images from a promotion.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
-use isopod_app_api::Promotion;
+use isopod_app::{Loss, LossClass};
+use isopod_app_api::{Image, Promotion};
+use isopod_base::Digest;
 use isopod_compose::{Project, Service};
 
 /// Returns the ID of the image that a service takes.
@@ -49,9 +53,37 @@ pub fn promoted_image<'a>(
     Ok(Some(&own.id))
 }
 
+/// Returns the digest of a service's build arguments and target. The rest of a build is in its commit.
+#[must_use]
+pub fn build_digest(service: &Service) -> String {
+    let target = service.text("build.target").unwrap_or_default();
+    let inputs = serde_json::json!([service.pairs("build.args"), target]);
+    Digest::sha256(inputs.to_string().as_bytes()).hex().to_owned()
+}
+
+/// Returns a loss for each promoted image that the project would have built otherwise. Such an image may
+/// have the address of staging's API in its pages.
+#[must_use]
+pub fn other_builds(promotion: &Promotion, project: &Project) -> BTreeSet<Loss> {
+    let differs = |service: &&Service| match promotion.images.get(&service.name) {
+        Some(Image { build: Some(digest), .. }) => *digest != build_digest(service),
+        Some(_) => service.at("build.args").or(service.at("build.target")).is_some(),
+        None => false,
+    };
+    let built = project.services.values().filter(|service| service.at("build").is_some());
+    let loss = |Service { name, .. }: &Service| {
+        let text = format!(
+            "{name} gets the build arguments and target of {}, which are not known to be its own: read \
+             such values at run time, or build it with `up`",
+            promotion.application
+        );
+        Loss::new(LossClass::Input, &format!("{name}-build"), text)
+    };
+    built.filter(differs).map(loss).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use isopod_app_api::Image;
     use isopod_compose_files::{ProjectLookup, find_project};
 
     use super::*;
@@ -72,7 +104,7 @@ mod tests {
         let images = images.map(|(service, name)| {
             (
                 service.to_owned(),
-                Image { name: name.into(), id: service.into(), layers: Vec::new() },
+                Image { name: name.into(), id: service.into(), ..Image::default() },
             )
         });
         let promotion =
@@ -92,7 +124,7 @@ mod tests {
 
         for (id, is_taken) in [("web", true), ("other", false)] {
             let mut promotion = promotion.clone();
-            let image = Image { name: "shop-web".into(), id: id.into(), layers: Vec::new() };
+            let image = Image { name: "shop-web".into(), id: id.into(), ..Image::default() };
             promotion.images.insert("worker".into(), image);
             let taken = promoted_image(&promotion, &project, &project.services["worker"]);
             assert_eq!(taken.ok(), is_taken.then_some(Some("web")), "{id}");

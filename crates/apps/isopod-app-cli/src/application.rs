@@ -1,6 +1,7 @@
 //! The client's side of an application that the engine owns: its submission, lock and record.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{Change, Request, Restart};
@@ -29,10 +30,16 @@ pub(super) fn submission(
     options: Options,
 ) -> Result<Submission> {
     let inventory = inventory(session, loaded)?;
+    let is_written = |path: &Path| {
+        let mut written = inventory.binds.iter().filter(|bind| bind.is_writable);
+        written.any(|it| it.source.starts_with(path) || path.starts_with(&it.source))
+    };
+    // A directory that services only read is of no use when it is empty.
+    let is_needed = |path: &PathBuf| path.is_file() || (!is_written(path) && data::has_data(path));
     let sources = inventory.binds.iter().map(|bind| bind.source.clone());
     Ok(Submission {
         model: serde_json::to_value(model).context("encode the project")?,
-        bound_files: sources.filter(|source| source.is_file()).collect(),
+        bound_files: sources.filter(is_needed).collect(),
         inventory,
         options,
         source: Some(loaded.source.clone()),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Deploy, Request};
-use isopod_app_checkout::{Lineage, has_tracked_files};
+use isopod_app_checkout::{Lineage, has_files, has_tracked_files};
 use isopod_app_commands::flags::{lookup, wait_timeout_s};
 use isopod_app_commands::named_files;
 use isopod_client::Endpoint;
@@ -69,6 +69,9 @@ impl<'a> Draft<'a> {
             }
             Some(Origin::Checkout) if is_remote && commit.is_some() => {
                 writable_mounts(loaded, |relative| has_tracked_files(directory, relative))?
+            }
+            Some(Origin::Checkout) if is_remote => {
+                writable_mounts(loaded, |relative| Ok(has_files(&directory.join(relative))))?
             }
             Some(Origin::Checkout | Origin::Sent(_)) | None => BTreeSet::new(),
         };

@@ -528,6 +528,11 @@ async fn run_on_engine(
     routes::check(project)?;
     let promoted = match origin.upload().and_then(|upload| upload.promotion.as_ref()) {
         Some(promotion) => {
+            let accepted = flags.list("accept").iter().cloned().collect();
+            isopod_app_service::consent(
+                isopod_app_checkout::other_builds(promotion, project),
+                &accepted,
+            )?;
             promote::pin(&session, promotion, &to_run(project, &options), project).await?
         }
         None => BTreeMap::new(),

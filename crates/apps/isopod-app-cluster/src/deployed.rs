@@ -204,17 +204,17 @@ impl Deployed {
         compose::data::paths(&self.connection.client, &self.query, &self.name, candidates).await
     }
 
-    /// Returns the sources of its kept releases.
-    pub async fn sources(&self) -> Result<Vec<Source>> {
+    /// Returns the sources of its kept releases, by their IDs.
+    pub async fn sources(&self) -> Result<BTreeMap<String, Source>> {
         let client = &self.connection.client;
         let history = History::read(client, &self.query).await?;
         let kept = history.application.releases.iter().filter(|release| release.is_kept);
         let ids =
             BTreeSet::from_iter(kept.flat_map(|it| it.services.values()).map(|it| &it.source_id));
 
-        let mut sources = Vec::new();
+        let mut sources = BTreeMap::new();
         for id in ids.into_iter().filter(|id| !id.is_empty()) {
-            sources.extend(history.source(client, id).await?);
+            sources.extend(history.source(client, id).await?.map(|source| (id.clone(), source)));
         }
         Ok(sources)
     }

@@ -130,7 +130,7 @@ async fn send_images(
 
     for image in promotion.images.values().filter(|image| lacking.remove(image.id.as_str())) {
         let shared = present.values().map(|other| shared_layers(image, other)).max().unwrap_or(0);
-        let Image { name, id, layers } = image;
+        let Image { name, id, layers, build: _ } = image;
         let (name, count) = (sanitize(name), layers.len());
         writeln!(
             stderr(),

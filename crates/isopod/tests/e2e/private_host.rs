@@ -241,6 +241,16 @@ fn production_sees_nothing_of_a_fork_or_a_rehearsal() {
 }
 
 #[test]
+fn staging_and_previews_get_only_scrubbed_data() {
+    run("scrub");
+}
+
+#[test]
+fn a_project_without_a_commit_neither_leaks_nor_loses_files() {
+    run("uncommitted");
+}
+
+#[test]
 fn postgresql_is_upgraded_with_one_command_and_returns_with_another() {
     match std::env::var("ISOPOD_POSTGRESQL") {
         Ok(directory) => run_with("postgresql-upgrade", &[("POSTGRESQL", &directory)]),

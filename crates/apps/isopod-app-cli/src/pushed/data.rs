@@ -35,8 +35,11 @@ impl DataRecord {
             Box::pin(cluster::find_loaded(session, &Parsed::default(), &project)).await?
         {
             let located = found.deployed.data_paths(candidates).await?;
-            let sources =
-                if located.is_empty() { Vec::new() } else { found.deployed.sources().await? };
+            let sources = if located.is_empty() {
+                Vec::new()
+            } else {
+                found.deployed.sources().await?.into_values().collect()
+            };
             return Ok(Self { located, mounted: mounted_by(sources)?, is_on_cluster: true });
         }
 

@@ -15,8 +15,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_checkout::promoted_image;
-use isopod_app_service::can_keep_image;
+use isopod_app_checkout::{other_builds, promoted_image};
+use isopod_app_service::{can_keep_image, consent};
 use isopod_client::api::apps::BuildStamp;
 use isopod_client::api::optional;
 use isopod_command::output::{short_id, stderr};
@@ -85,6 +85,7 @@ async fn provide(
     let built = Vec::from_iter(project.services.values().filter(is_built));
     let registry = request.registry.as_deref().map(|prefix| prefix.trim_end_matches('/'));
     if let Some(promotion) = request.provenance.upload().and_then(|it| it.promotion.as_ref()) {
+        consent(other_builds(promotion, project), &request.accepted)?;
         // The cluster pins a registry's images by their digests, and every node pulls those itself.
         for service in project.services.values().filter(|it| it.at("build").is_some()) {
             if let Some(id) = promoted_image(promotion, project, service)? {

@@ -10,8 +10,10 @@ use futures_util::StreamExt;
 use http::{Method, StatusCode};
 use isopod_app::Application;
 use isopod_app_api::{Code, Image, ImageList, Problem, Scope};
+use isopod_app_checkout::build_digest;
 use isopod_client::api::optional;
 use isopod_client::{JsonLines, Payload, query};
+use isopod_compose_executor::load_source;
 use isopod_release::Directories;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -50,7 +52,16 @@ pub(super) async fn list_images(
 ) -> Answer<Response> {
     check_name(&name)?;
     authorize(&caller, Access::Read(&name, &scope))?;
-    read(&queue, scope, async move |search| running_images(search, &name).await).await
+    // A digest would let a viewer test guesses at a secret among the build arguments.
+    let may_compare = authorize(&caller, Access::Output(&name, &scope)).is_ok();
+    read(&queue, scope, async move |search| {
+        let mut list = running_images(search, &name).await?;
+        if may_compare {
+            add_builds(search, &name, &mut list).await?;
+        }
+        Ok(list)
+    })
+    .await
 }
 
 /// Returns one of those images as an archive without tags.
@@ -133,6 +144,28 @@ async fn load(archive: Payload) -> Result<()> {
     Ok(())
 }
 
+/// Sets the `build` of each image whose service has a stored source.
+async fn add_builds(search: &Search<'_>, name: &str, list: &mut ImageList) -> Result<()> {
+    let Some(release) = &list.release else { return Ok(()) };
+    let sources = match search.find(name, &[], EFFECT).await? {
+        Some(found) => found.deployed.sources().await?,
+        None => search.engine.apps().sources(name).await?,
+    };
+    for (id, source) in sources {
+        let services = Vec::from_iter(release.services.iter().filter(|(_, it)| it.source_id == id));
+        if services.is_empty() {
+            continue;
+        }
+        let project = load_source(&source)?;
+        for (name, _) in services {
+            if let Some(image) = list.images.get_mut(name) {
+                image.build = project.service(name).map(build_digest);
+            }
+        }
+    }
+    Ok(())
+}
+
 async fn running_images(search: &Search<'_>, name: &str) -> Result<ImageList> {
     let found = search.find(name, &[], EFFECT).await?;
     let record = reads::app(search.engine, found.as_ref(), name).await?.map(Application::from);
@@ -146,7 +179,8 @@ async fn running_images(search: &Search<'_>, name: &str) -> Result<ImageList> {
         let reference =
             if service.image_id.is_empty() { &service.image } else { &service.image_id };
         if let Some(image) = optional(search.engine.images().inspect(reference).await)? {
-            let image = Image { name: service.image, id: image.id, layers: image.root_fs.layers };
+            let layers = image.root_fs.layers;
+            let image = Image { name: service.image, id: image.id, layers, build: None };
             list.images.insert(name, image);
         }
     }

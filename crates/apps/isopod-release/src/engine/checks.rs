@@ -194,7 +194,7 @@ impl Engine<'_> {
     }
 }
 
-/// Fails if the server lacks the source of a bind mount, and must not create it. In place of a file
+/// Fails if the server lacks the source of a bind mount, and must not create it. In place of files
 /// that only the client has, the engine would create an empty directory.
 fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
     for mount in service.items("volumes") {
@@ -207,7 +207,7 @@ fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
         }
 
         let advice = if submission.bound_files.contains(source) {
-            "copy the file there, or keep it in the project and mount it with :ro, so that it is sent"
+            "copy it there, or keep it in the project and mount it with :ro, so that it is sent"
         } else if mount.at("bind.create_host_path").and_then(Node::as_bool) == Some(false) {
             "create it, or remove `create_host_path: false`"
         } else {

@@ -131,6 +131,17 @@ git checkout -q HEAD~2
 fails 'lacks the commit' client promote --from production --to overseas -f compose.yaml -f pulling.yaml
 is three inside overseas web 'cat /version'
 
+# A build argument is part of the image, so production would get staging's.
+git checkout -q -
+# shellcheck disable=SC2016
+echo 'services: {web: {build: {args: {API: "${API:-$STAGE}"}}}}' >arguments.yaml
+commit fourth
+files=(-f compose.yaml -f arguments.yaml)
+client up -E staging "${files[@]}" web
+fails '--accept input:web-build' client promote --from staging --to production "${files[@]}"
+API=staging client promote --from staging --to production "${files[@]}" --dry-run 2>&1 | tee said
+if grep web-build said; then false; fi
+
 says 'the whole server ssh://far' client apps -E overseas
 says shop-staging-web-1 client ps -E staging
 client down -E staging --volumes --accept stop
