@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isopod_app::{
     Application, Outcome, Release, Source, StoredVariables, Variable, VariableChanges,
 };
+use isopod_compose::is_secret_variable;
 use isopod_transaction::history;
 
 use crate::begin::Proposal;
@@ -18,9 +19,6 @@ use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 use crate::variables::{effective_variables, find_source};
-
-const SECRET_WORDS: [&str; 7] =
-    ["CREDENTIALS", "KEY", "PASS", "PASSWD", "PASSWORD", "SECRET", "TOKEN"];
 
 /// The request of `rollback`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,7 +59,8 @@ pub async fn plan_rollback<'a, R: Runtime>(
     request: RollbackRequest<'_>,
 ) -> Result<RollbackPlan<'a>, R::Error> {
     let mut secrets = effective_variables(site).await?;
-    secrets.retain(|name, variable| variable.is_password || is_secret(name, &variable.value));
+    secrets
+        .retain(|name, variable| variable.is_password || is_secret_variable(name, &variable.value));
     let mut passwords = secrets.clone();
     passwords.retain(|_, variable| variable.is_password);
 
@@ -134,16 +133,6 @@ pub async fn plan_rollback<'a, R: Runtime>(
 #[must_use]
 pub fn kept_equivalent(application: &Application, number: u64) -> Option<u64> {
     history::rollback_target(application, Some(number), &[]).ok().map(|release| release.number)
-}
-
-/// Reports whether a variable has the name of a secret, or is a URL with a password.
-fn is_secret(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    let has_password = value.split_once("://").is_some_and(|(_, rest)| {
-        let authority = rest.split('/').next().unwrap_or(rest);
-        authority.split_once('@').is_some_and(|(login, _)| login.contains(':'))
-    });
-    has_password || name.split('_').any(|word| SECRET_WORDS.iter().any(|it| word.ends_with(it)))
 }
 
 /// Warns that services get the passwords of their release, and not the present ones.

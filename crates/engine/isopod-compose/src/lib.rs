@@ -76,4 +76,5 @@ pub use plan::{
 pub use project::{Condition, Dependency, Project, Service};
 pub use schema::field_paths;
 pub use shape::parse_duration;
+pub use stored::is_secret_variable;
 pub use yaml::{FILE_LIMIT_BYTES, parse as parse_yaml};

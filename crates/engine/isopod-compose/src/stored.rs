@@ -5,6 +5,8 @@ use crate::node::{Kind, Node};
 use crate::project::{Project, Service};
 
 const TAKES_ALL_FIELD: &str = "x-stored-variables";
+const SECRET_WORDS: [&str; 7] =
+    ["CREDENTIALS", "KEY", "PASS", "PASSWD", "PASSWORD", "SECRET", "TOKEN"];
 
 impl Service {
     /// Reports whether every stored variable goes into the service's environment.
@@ -54,4 +56,15 @@ pub(crate) fn check(project: &Project) -> Result<()> {
         }
     }
     project.generated_variables().map(drop)
+}
+
+/// Reports whether a variable has the name of a secret, or is a URL with a password.
+#[must_use]
+pub fn is_secret_variable(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let has_password = value.split_once("://").is_some_and(|(_, rest)| {
+        let authority = rest.split('/').next().unwrap_or(rest);
+        authority.split_once('@').is_some_and(|(login, _)| login.contains(':'))
+    });
+    has_password || name.split('_').any(|word| SECRET_WORDS.iter().any(|it| word.ends_with(it)))
 }

@@ -31,6 +31,7 @@ mod reachability;
 mod reader;
 mod recording;
 mod schedule;
+mod secret_variables;
 mod shared_networks;
 mod spec;
 
@@ -233,6 +234,7 @@ impl<'a> Converter<'a> {
     /// Returns the service's objects in the order of applying, with its controller last.
     fn manifests(&mut self, workload: &Workload) -> Result<Vec<Value>> {
         let (mut translated, omissions) = objects(workload);
+        self.store_secret_variables(&mut translated);
         self.open_to_shared_networks(workload, &mut translated);
         self.open_egress(workload, &mut translated)?;
         for omission in omissions {

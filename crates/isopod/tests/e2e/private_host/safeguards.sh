@@ -100,6 +100,16 @@ fails 'which cluster is meant' env ISOPOD_HOST=ssh://server.test isopod down --c
 fails 'which cluster is meant' env DOCKER_HOST=ssh://server.test isopod up --cluster
 inside true
 
+# A pod's spec has no password.
+# shellcheck disable=SC2016
+echo 'services: {uploader: {environment: {DB_PASSWORD: "hu$$(x)sh$$$$", URL: "db://me:hush@db/", MODE: plain}}}' >../secret.yaml
+up -f compose.yaml -f ../secret.yaml
+isopod kubectl -n shop get deployment uploader -o json >uploader.json
+if grep 'hush\|sh\$' uploader.json; then false; fi
+grep -q plain uploader.json
+# shellcheck disable=SC2016
+is 'hu$(x)sh$$ db://me:hush@db/' remote compose exec -T uploader sh -c 'echo $DB_PASSWORD $URL'
+
 # Neither Events nor the proxy's reports show a stored value.
 mkdir ../blog && cd ../blog || exit
 cat >compose.yaml <<'YAML'
