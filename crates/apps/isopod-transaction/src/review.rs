@@ -2,13 +2,14 @@
 //!
 //! An ordinary release has none. A question that people meet every day teaches them to say yes.
 
+mod history;
 mod neighbours;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Application, Commit, Loss, LossClass, Release};
+use isopod_app::{Application, Commit, Loss, LossClass};
 
 /// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
 const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
@@ -167,7 +168,7 @@ pub fn release(
     losses.extend(hidden_files(present, proposal));
     losses.extend(present.unmounted.iter().map(unmounted_data));
     losses.extend(competing_replicas(&present.mounts, &proposal.contested));
-    losses.extend(older_commit(application, proposal));
+    losses.extend(history::left_behind(application, present, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| open_port(port, service)));
     losses.extend(unclaimed_installers(application, proposal));
@@ -438,32 +439,6 @@ fn other_project(application: &Application, proposal: &Proposal) -> Option<Loss>
     Some(Loss::new(LossClass::OtherProject, name, text))
 }
 
-fn older_commit(application: &Application, proposal: &Proposal) -> Option<Loss> {
-    let current = application.current_release()?;
-    let running = current.commit.as_ref()?;
-    let lacks_it = if proposal.ancestors.is_empty() {
-        // A shallow clone or an archive. The order of the releases is all that is known.
-        let first_release = |commit: &Commit| {
-            let has_it = |it: &Release| it.commit.as_ref().is_some_and(|it| it.id == commit.id);
-            application.releases.iter().position(has_it)
-        };
-        first_release(proposal.commit.as_ref()?)? < first_release(running)?
-    } else {
-        !proposal.ancestors.iter().any(|prefix| running.id.starts_with(prefix))
-    };
-    if !lacks_it {
-        return None;
-    }
-
-    let id = running.id.get(..7).unwrap_or(&running.id);
-    let text = format!(
-        "this checkout lacks the commit {id} \"{}\", which {} has deployed: pull and merge it, or use \
-         `isopod rollback`",
-        running.subject, current.author.name
-    );
-    Some(Loss::new(LossClass::Older, id, text))
-}
-
 fn changed_inputs(application: &Application, old: Option<&Inputs>, new: &Inputs) -> Vec<Loss> {
     use ValueSource::{File, Shell, Stored, Unset};
 
@@ -529,6 +504,7 @@ fn subject(source: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use isopod_app::Release;
     use isopod_app::ServiceSummary;
 
     use super::ValueSource::{File, Shell, Stored, Unset};
@@ -668,7 +644,24 @@ mod tests {
 
     #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 21] = [
+        let cases: [(Edit, &str); 23] = [
+            // A hotfix between two jobs of CI.
+            (
+                |application, _, new| {
+                    deploy(application, &["ccccccc3", "ddddddd4"]);
+                    application.releases[1].commit.as_mut().unwrap().root.clear();
+                    new.ancestors.clear();
+                },
+                "older:ddddddd",
+            ),
+            (
+                |application, _, new| {
+                    new.commit.clone_from(&application.releases[0].commit);
+                    application.releases[0].commit.as_mut().unwrap().is_modified = true;
+                    new.inputs.checkout = "/home/colleague".into();
+                },
+                "older:aaaaaaa",
+            ),
             (|_, _, new| new.installers = set(&["blog"]), "expose:blog-installer"),
             (
                 |_, present, _| {
