@@ -60,6 +60,9 @@ rmdir "$hook" && mv "$hook.kept" "$hook"
 await isopod backup
 isopod uninstall --purge --yes
 rm -rf "$HOME" /var/lib/isopod
+# A person may only be trying the backup, while the server still takes orders.
+fails ' off? [y/N]' sh -c 'echo n | script --quiet --return --command "isopod restore" /dev/null'
+is '' isopod ps --all --quiet
 isopod restore
 
 is 'two row first' state shop

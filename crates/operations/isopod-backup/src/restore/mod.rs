@@ -32,6 +32,7 @@ pub(crate) mod trials;
 pub(crate) mod verify;
 
 use std::collections::BTreeSet;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -51,7 +52,7 @@ use crate::catalog::Backup;
 use crate::commands::FROM_HOST;
 use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
-use crate::output::{note, say, warn};
+use crate::output::{confirm, note, say, warn};
 use crate::remote::{Invocation, Starter};
 use crate::series::{self, Identity, Site};
 use crate::settings::{MACHINE_FLAGS, REPOSITORY_FLAGS, Settings};
@@ -318,6 +319,9 @@ fn restore_selection(
     let plan = Plan::new(&session, selection, order.kubeconfig)?;
     plan.outline.agree(session.options.is_dry_run || is_confirmed)?;
     let Some(state) = state else { return Ok(()) };
+    if is_new_machine && !is_confirmed {
+        confirm_take_over(&session, backup)?;
+    }
     whole.settings.record(|_| {})?;
 
     // A copy must not clear the mark of the original's unfinished restore.
@@ -359,6 +363,30 @@ fn restore_selection(
     ensure!(failures.is_empty(), "the rest is restored, but:\n  {}", failures.join("\n  "));
     say(format!("Restored backup {}", backup.short_id()));
     Ok(())
+}
+
+/// Asks a person who restores a server's applications on another machine, and may only be trying the
+/// backup. A script that does so is a recovery.
+fn confirm_take_over(session: &Session<'_>, backup: &Backup) -> Result<()> {
+    let engine = session.engine;
+    let is_own = engine.run(engine.client.info())?.id == backup.machine.engine_id;
+    if is_own || session.options.is_copy || !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+
+    let mut has_production = session.manifest.cluster.is_some();
+    for project in session.manifest.projects.keys() {
+        has_production |= session.engine_record(project)?.application.is_guarded();
+    }
+    if !has_production {
+        return Ok(());
+    }
+    note("To try a backup cut off from the outside, use `isopod site recover` or `restore --as`.");
+    let host = &backup.machine.host;
+    confirm(
+        &format!("This machine will take orders and send mail as {host} does. Is {host} off?"),
+        "",
+    )
 }
 
 /// Returns whether the machine has no containers, volumes or claims.
