@@ -389,6 +389,13 @@ impl Store {
         self.write(&self.directory.join(COPIED_FILE), &marker)
     }
 
+    /// Ends [`Self::mark_copy`].
+    pub(crate) fn unmark_copy(&self) -> Result<()> {
+        let path = self.directory.join(COPIED_FILE);
+        let removed = files::ignore_missing(std::fs::remove_file(&path));
+        Ok(removed.map_err(FileError::at("delete", &path))?)
+    }
+
     /// Returns the application that [`Self::mark_copy`] has named.
     pub(crate) fn data_source(&self) -> Result<Option<String>> {
         let file = read::<Versioned<String>>(&self.directory.join(COPIED_FILE))?;

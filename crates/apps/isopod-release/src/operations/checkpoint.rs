@@ -11,6 +11,7 @@ use isopod_compose_executor::{Model, all_containers};
 use isopod_transaction::checkpoints::{is_covered, is_fresh};
 
 use super::Worker;
+use super::scrub::Marked;
 use crate::engine::Data;
 use crate::error::{Error, Result};
 use crate::site::EngineSite;
@@ -181,7 +182,8 @@ impl Worker<'_> {
             gaps: data.gaps.into_iter().collect(),
             ..Checkpoint::default()
         };
-        let checkpoint = draft.commit(description, &state, state.images())?;
+        let marked = Marked { state: &state, copied_from: self.store.data_source()? };
+        let checkpoint = draft.commit(description, &marked, state.images())?;
         tracing::info!(checkpoint.id, ?checkpoint.reason, checkpoint.size_bytes, "took a checkpoint");
         Ok(Capture::Taken(checkpoint))
     }

@@ -19,6 +19,7 @@ use isopod_checkpoint::{Item, OpenCheckpoint};
 use isopod_compose::{Kind, Node, Project, Service, container_name, ordered};
 use isopod_compose_executor::{Labeled, Model, containers, exposure};
 use isopod_docker_types::ExecCreateRequest;
+use serde::{Deserialize, Serialize};
 
 use super::Worker;
 use super::fork::Blueprint;
@@ -36,9 +37,20 @@ const FIELD: &str = "x-isopod-scrub";
 const TARGET_PREFIX: &str = "TARGET_";
 /// The end of a failed command's output that its error repeats.
 const TAIL_BYTES: usize = 2 << 10;
+/// The exit status after `SIGKILL`.
+const KILLED: i64 = 137;
 
 /// The scrubbed data in a fork, by the service and the path in its container.
 type Scrubbed = BTreeMap<(String, PathBuf), PathBuf>;
+
+/// A checkpoint's state, with the application whose data it has a copy of.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Marked<State> {
+    #[serde(flatten)]
+    pub(super) state: State,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copied_from: Option<String>,
+}
 
 impl Worker<'_> {
     /// Replaces the data of the application `name` by a scrubbed copy of this one's. `fork` has its lock.
@@ -97,9 +109,9 @@ impl Worker<'_> {
     /// Fails if a model would show a copy of another application's data to any visitor.
     pub(super) fn check_visitors(&self, model: &Model) -> Result<()> {
         let Some(source) = self.store.data_source()? else { return Ok(()) };
-        let name = self.engine.name;
-        let advice = format!(", or first delete that data with `isopod down --volumes -p {name}`");
-        check_guarded(&model.project(name, &[]), &source, &advice)
+        let advice =
+            ". `isopod rollback --data` to a checkpoint from before the copy ends this rule";
+        check_guarded(&model.project(self.engine.name, &[]), &source, advice)
     }
 
     /// Returns the project that runs, if this application may get the data of `source`.
@@ -123,9 +135,15 @@ impl Worker<'_> {
         check_guarded(&project, source, "")?;
 
         // The names may be the wrong way round. Refreshing an earlier copy asks nothing.
-        if record.is_guarded() && self.store.data_source()?.as_deref() != Some(source) {
-            let text = format!("the data of {name} is set aside, for a copy of that of {source}");
-            consent(BTreeSet::from([Loss::new(LossClass::Abandon, name, text)]), accepted)?;
+        if self.store.data_source()?.as_deref() != Some(source) {
+            let replaced =
+                format!("the data of {name} is set aside, for a copy of that of {source}");
+            let shown = format!(
+                "whoever may deploy {name} can read all that the scrub leaves in the files, such as old \
+                 rows in a database's free space and log"
+            );
+            let losses = [(LossClass::Abandon, replaced), (LossClass::Expose, shown)];
+            consent(losses.map(|(class, text)| Loss::new(class, name, text)).into(), accepted)?;
         }
         Ok(project)
     }
@@ -179,6 +197,7 @@ impl Worker<'_> {
         self.stop_writers().await?;
         let mut scrubbed = Scrubbed::new();
         for service in services {
+            self.check_stop(&project, service).await?;
             self.add_mounts(&project, service, &mut scrubbed).await?;
         }
         Ok(scrubbed)
@@ -221,6 +240,21 @@ impl Worker<'_> {
         Err(Error::Failed(self.peer.concealed(text.trim_end().to_owned())))
     }
 
+    /// Fails if a service was killed, since the result of its scrub may have been only in its memory.
+    async fn check_stop(&self, project: &Project, service: &Service) -> Result<()> {
+        let name = container_name(project, service, 1);
+        let state = self.engine.client.containers().inspect(&name).await?.state;
+        let is_meant = service.text("stop_signal").is_some_and(|it| it.ends_with("KILL"));
+        if state.exit_code == KILLED && !is_meant {
+            return Err(Error::Failed(format!(
+                "{} was killed before it had stopped, and may not have saved its scrub: give it a \
+                 stop_signal that it obeys, or a longer stop_grace_period",
+                service.name
+            )));
+        }
+        Ok(())
+    }
+
     /// Adds the data to which a service of this fork writes. All of a fork's data is in volumes.
     async fn add_mounts(
         &self,
@@ -258,8 +292,6 @@ impl Worker<'_> {
         let (release, model) = state.release.as_ref().expect("the review has found one");
         let items = self.assign(record, &model.project(self.engine.name, &[]), scrubbed).await?;
 
-        // The mark comes before the data.
-        self.store.mark_copy(source)?;
         let mut draft = self.checkpoints().begin(self.engine.name)?;
         draft.freeze(&items, None)?;
         let description = Checkpoint {
@@ -269,7 +301,8 @@ impl Worker<'_> {
             data: items.iter().map(|item| item.origin.name()).collect(),
             ..Checkpoint::default()
         };
-        Ok(draft.commit(description, &state, state.images())?)
+        let marked = Marked { state: &state, copied_from: Some(source.to_owned()) };
+        Ok(draft.commit(description, &marked, state.images())?)
     }
 
     /// Gives scrubbed data the volume or path that this application has at the same place of the same
@@ -314,10 +347,17 @@ impl Worker<'_> {
 /// Fails unless each way into a project keeps strangers out.
 fn check_guarded(project: &Project, source: &str, advice: &str) -> Result<()> {
     for service in project.services.values() {
-        if exposure::is_open(service)? {
+        // The guards in Traefik's labels, and those of a proxy on a shared network, are not known here.
+        let is_for_traefik = service.labels("labels").keys().any(|it| it.starts_with("traefik."));
+        let mut networks = service.references("networks").into_iter();
+        let is_shared = networks.any(|(key, _)| {
+            project.networks.get(key).is_some_and(|it| it.get("external").is_some())
+        });
+        if is_for_traefik || is_shared || exposure::is_open(service)? {
             return Err(Error::Failed(format!(
                 "any visitor could read the data of {source} through {} of {}: give each of its routes \
-                 basic_auth, forward_auth or allow, and publish ports only on 127.0.0.1{advice}",
+                 basic_auth, forward_auth or allow under x-isopod, publish ports only on 127.0.0.1, and \
+                 use neither Traefik's labels nor an external network{advice}",
                 service.name, project.name
             )));
         }

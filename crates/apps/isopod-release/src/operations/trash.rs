@@ -93,8 +93,38 @@ impl Worker<'_> {
         Ok(Some((origin, volume.mountpoint.into())))
     }
 
-    pub(super) fn erase(&self, id: &str) -> Result<()> {
-        Ok(Trash::of(self.engine.data_root).open(self.engine.name, id)?.erase()?)
+    /// Deletes an entry for good, and the checkpoints that have nothing but its deleted volumes.
+    pub(super) async fn erase(&self, id: &str) -> Result<()> {
+        let name = self.engine.name;
+        let entry = Trash::of(self.engine.data_root).open(name, id)?;
+        let mut deleted = BTreeSet::new();
+        for origin in entry.items.iter().map(|item| &item.origin) {
+            let Origin::Volume { name, .. } = origin else { continue };
+            if optional(self.engine.client.volumes().inspect(name).await)?.is_none() {
+                deleted.insert(name.clone());
+            }
+        }
+        entry.erase()?;
+
+        let mut kept = Vec::new();
+        for checkpoint in self.checkpoints().of_application(name)? {
+            if checkpoint.data.iter().all(|data| deleted.contains(data)) {
+                self.checkpoints().erase(name, &checkpoint.id)?;
+            } else if checkpoint.data.iter().any(|data| deleted.contains(data)) {
+                kept.push(checkpoint.id);
+            }
+        }
+        if !kept.is_empty() {
+            self.peer.warn(format!(
+                "the checkpoints {} have this data too, beside other data: `isopod checkpoints --erase` \
+                 deletes one",
+                kept.join(", ")
+            ));
+        }
+        if !deleted.is_empty() {
+            self.checkpoints().erase_bases(name, None)?;
+        }
+        Ok(())
     }
 
     /// Brings back an entry's data, record and variables, and starts its release. Whatever that replaces

@@ -20,6 +20,7 @@ use isopod_trash::Origin;
 
 use super::Worker;
 use super::plan::{Situation, return_goal};
+use super::scrub::Marked;
 use super::trash::mount_of;
 use crate::action::Rollback;
 use crate::engine::{Data, resolve};
@@ -100,7 +101,12 @@ impl Worker<'_> {
     /// Stops the application, and makes its data equal to a checkpoint's.
     pub(crate) async fn restore_checkpoint(&self, id: &str) -> Result<()> {
         let checkpoint = self.checkpoints().open(self.engine.name, id)?;
+        let Marked::<State<Model>> { state, copied_from } = checkpoint.state()?;
         self.stop_writers().await?;
+        // The mark comes before a copy of another's data, and goes after it.
+        if let Some(source) = &copied_from {
+            self.store.mark_copy(source)?;
+        }
         // A restore must work on a full disk too.
         if let Err(error) = self.store.mark_incomplete(id) {
             tracing::warn!("a failed restore will not prevent a start: {}", error.summary());
@@ -112,7 +118,7 @@ impl Worker<'_> {
         for item in named {
             self.restore_item(&checkpoint, item).await?;
         }
-        if let Some((release, model)) = checkpoint.state::<State<Model>>()?.release {
+        if let Some((release, model)) = state.release {
             let mut unmounted = Vec::new();
             for item in &anonymous {
                 if self.anonymous_volume(&item.origin).await?.is_none() {
@@ -123,6 +129,15 @@ impl Worker<'_> {
         }
         for item in anonymous {
             self.restore_item(&checkpoint, item).await?;
+        }
+
+        let present = self.engine.data_of(&self.store.load()?).await?;
+        let is_replaced = |item: &Item| {
+            data_items(&checkpoint).any(|saved| label(&saved.origin) == label(&item.origin))
+        };
+        let mut data = present.items.iter().filter(|item| !is_copy(&item.origin.name()));
+        if copied_from.is_none() && data.all(is_replaced) {
+            self.store.unmark_copy()?;
         }
         self.store.mark_complete()
     }

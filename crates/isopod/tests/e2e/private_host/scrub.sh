@@ -25,7 +25,7 @@ services:
     volumes: ["rows:/rows"]
     depends_on: [db]
   cache: {<<: *box, volumes: ["sessions:/sessions"]}
-  remind: {image: demo, command: touch /rows/reminded, volumes: ["rows:/rows"], x-isopod: {schedule: "@yearly"}}
+  remind: {image: demo, command: cp /etc/passwd /rows/reminded, volumes: ["rows:/rows"], x-isopod: {schedule: "@yearly"}}
   web:
     <<: *box
     command: httpd -f -h /rows
@@ -56,13 +56,14 @@ inside shop-staging db 'echo own >/rows/own'
 fails 'any visitor could read the data of shop through web' copy shop-staging
 echo 127.0.0.1 | isopod env set -p shop-staging VISITORS
 before=$(files shop-staging)
-fails '--accept abandon:shop-staging' copy shop-staging
+consents=(--accept abandon:shop-staging --accept expose:shop-staging)
+fails "${consents[*]}" copy shop-staging
 # With the names the wrong way round, production is spared.
 fails 'any visitor' remote fork shop-staging --into shop --accept abandon:shop
 
 # A scrub that fails copies nothing, and shows neither password.
 inside shop db 'touch /rows/fail'
-if copy shop-staging --accept abandon:shop-staging >said.log 2>&1; then false; fi
+if copy shop-staging "${consents[@]}" >said.log 2>&1; then false; fi
 grep 'shop-staging is untouched: the scrub of db has exited with 3' said.log
 if grep -e -password said.log; then false; fi
 inside shop db 'rm /rows/fail'
@@ -70,7 +71,7 @@ is "$before" files shop-staging
 is 0 forks
 
 # Staging's own migration runs on the copy. The cache has no scrub, so its sessions stay behind.
-copy shop-staging --accept abandon:shop-staging 2>&1 | tee said.log
+copy shop-staging "${consents[@]}" 2>&1 | tee said.log
 is 'ann@example.com live stage stage-password a b' files shop-staging
 is '' inside shop-staging cache 'ls /sessions'
 is ann@example.com curl --silent --fail --header 'Host: stage.test' http://127.0.0.1/customers
@@ -80,24 +81,38 @@ is 0 forks
 # No later release shows it to strangers, and a second copy asks nothing.
 fails 'any visitor' isopod env unset -p shop-staging VISITORS
 fails 'any visitor' remote rollback -p shop-staging 1
-printf 'services: {db: {ports: ["8080:80"]}}' >../open.yaml
-fails 'through db' up shop-staging -f compose.yaml -f ../open.yaml
+for way in 'ports: ["8080:80"]' 'labels: {traefik.enable: "true"}' 'networks: [edge]'; do
+    printf 'services: {db: {%s}}\nnetworks: {edge: {external: true}}' "$way" >../open.yaml
+    fails 'through db' up shop-staging -f compose.yaml -f ../open.yaml
+done
 inside shop db 'echo bob@real.test >/rows/customers'
 copy shop-staging
 is bob@example.com inside shop-staging db 'cat /rows/customers'
 remote rollback -p shop-staging --data --yes --checkpoint "$(sed -n 's/.*--checkpoint \([0-9a-f]*\).*/\1/p' said.log)"
 is "$before" files shop-staging
 
+# The rule follows the data.
+copied=$(sed -n 's/ *Checkpoint \([0-9a-f]*\)  Restored/\1/p' said.log)
+isopod env unset -p shop-staging VISITORS
+remote rollback -p shop-staging --data --yes --checkpoint "$copied"
+fails 'any visitor' up shop-staging
+before=$(files shop-staging)
+
 # A preview cannot bring a scrub of its own.
 isopod deploy init blog
 printf 'STAGE=blog\nPASSWORD=blog-password\nVISITORS=127.0.0.1\n' | isopod env set -p blog --previews
 git checkout -qb fix && sed -i '/@example/d' compose.yaml && git commit -qam fix
 GIT_SSH_VARIANT=simple git push server.test:blog fix
-copy blog--fix
+copy blog--fix --accept abandon:blog--fix --accept expose:blog--fix
 is bob@example.com inside blog--fix db 'cat /rows/customers'
 
-# An empty command, as from a variable that is not set, is no scrub.
+# A service that has to be killed may not have saved its scrub.
 git checkout -q main
+echo 'services: {db: {stop_signal: SIGWINCH, stop_grace_period: 0s}}' >../scrub.yaml
+up shop -f compose.yaml -f ../scrub.yaml
+fails 'db was killed' copy shop-staging
+
+# An empty command, as from a variable that is not set, is no scrub.
 for scrub in '" ${UNSET:-}"' true '[]'; do
     echo "services: {db: {x-isopod-scrub: !override $scrub}}" >../scrub.yaml
     up shop -f compose.yaml -f ../scrub.yaml

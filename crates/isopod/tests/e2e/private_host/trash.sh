@@ -110,3 +110,11 @@ echo '{"version": 1, "content": "1a2b3c4d"}' >/var/lib/isopod/apps/notes/incompl
 fails 'is incomplete' remote compose run --rm -T db true
 undo
 is whole remote compose run --rm -T db ls /rows
+
+# An erasure leaves no copy among the checkpoints.
+isopod checkpoints --take
+delete
+has_checkpoint() { grep -rqs --include checkpoint.json notes_rows /var/lib/isopod/checkpoints; }
+has_checkpoint
+isopod trash erase "$(newest)"
+if has_checkpoint; then false; fi
