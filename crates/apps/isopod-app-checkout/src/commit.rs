@@ -84,9 +84,13 @@ impl Provenance {
     }
 
     /// Fails if a project would use a Git LFS pointer or an empty submodule. With `builds`, the contexts
-    /// of its builds count too. Without a commit, it also fails if a copy would have an environment file.
+    /// of its builds count too.
     pub fn check_fetched(&self, project: &Project, builds: bool) -> Result<()> {
-        self.unfetched(&project.directory)?.check(project, builds)?;
+        self.unfetched(&project.directory)?.check(project, builds)
+    }
+
+    /// Fails if a project without a commit would send an environment file with a mounted directory.
+    pub fn check_copies(&self, project: &Project) -> Result<()> {
         match self.commit(&project.directory)? {
             Some(_) => Ok(()),
             None => crate::uncommitted::check_copies(project),

@@ -469,6 +469,9 @@ async fn run(
     if is_from_laptop || is_guarded || !matches!(origin, Origin::Checkout) {
         provenance.check_fetched(&read.found.project, !flags.on("no-build"))?;
     }
+    if is_from_laptop || !matches!(origin, Origin::Checkout) {
+        provenance.check_copies(&read.found.project)?;
+    }
     if let Some(checked) = origin.checked_variables() {
         ensure_same_variables(&read.found.project.name, checked, &read.source.stored)?;
     }

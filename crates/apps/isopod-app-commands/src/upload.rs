@@ -55,6 +55,7 @@ impl Shipment {
         // The server cannot tell an empty submodule from any other directory.
         let builds = !terms.no_build && terms.promotion.is_none();
         isopod_app_checkout::Provenance::Checkout.check_fetched(&loaded.project, builds)?;
+        isopod_app_checkout::Provenance::Checkout.check_copies(&loaded.project)?;
         let parcel = Parcel::of(&loaded)?;
         let terms = Up {
             source: parcel.source.clone(),

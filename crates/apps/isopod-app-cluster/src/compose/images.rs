@@ -86,7 +86,6 @@ async fn provide(
     let registry = request.registry.as_deref().map(|prefix| prefix.trim_end_matches('/'));
     if let Some(promotion) = request.provenance.upload().and_then(|it| it.promotion.as_ref()) {
         consent(other_builds(promotion, project), &request.accepted)?;
-        // The cluster pins a registry's images by their digests, and every node pulls those itself.
         for service in project.services.values().filter(|it| it.at("build").is_some()) {
             if let Some(id) = promoted_image(promotion, project, service)? {
                 check_architecture(&engine.client, project, service, id).await?;
@@ -120,6 +119,9 @@ async fn provide(
     }
 
     let unpinned = digests::pin(engine, connection, &query, project, target).await?;
+    if let Some(promotion) = request.provenance.upload().and_then(|it| it.promotion.as_ref()) {
+        consent(digests::promote(engine, promotion, project, target).await?, &request.accepted)?;
+    }
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);
     unpinned.spare(project, target)

@@ -47,6 +47,7 @@ impl Review {
     ) -> Result<Self> {
         let client = &connection.client;
         request.provenance.check_fetched(project, request.builds)?;
+        request.provenance.check_copies(project)?;
         let query = request.address.query(&project.name);
         let history = History::read(client, &query).await?;
         let (application, idle_sources) = with_remains(client, &project.name, &history).await?;

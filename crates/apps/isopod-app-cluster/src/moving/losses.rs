@@ -154,7 +154,7 @@ impl Losses {
         let addresses = Vec::from_iter(old_addresses.iter().map(IpAddr::to_string)).join(", ");
         let reason = format!(
             "until DNS has changed, allow and rate_limit see only the old machine: first deploy with \
-             its address ({addresses}) in trusted_proxies"
+             the address that the new one sees of it in trusted_proxies. It has {addresses}"
         );
         self.add(&format!("visitors of {domains}"), &reason);
     }

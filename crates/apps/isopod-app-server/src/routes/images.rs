@@ -1,5 +1,6 @@
 //! The routes by which a release's images reach another server.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
@@ -144,24 +145,30 @@ async fn load(archive: Payload) -> Result<()> {
     Ok(())
 }
 
-/// Sets the `build` of each image whose service has a stored source.
+/// Sets the `build` of each image whose service has a stored source. `env set` changes a source and
+/// builds nothing, so that of the first release with the image counts.
 async fn add_builds(search: &Search<'_>, name: &str, list: &mut ImageList) -> Result<()> {
-    let Some(release) = &list.release else { return Ok(()) };
-    let sources = match search.find(name, &[], EFFECT).await? {
+    let Some(current) = &list.release else { return Ok(()) };
+    let found = search.find(name, &[], EFFECT).await?;
+    let app = reads::app(search.engine, found.as_ref(), name).await?;
+    let releases = app.map(|app| app.releases).unwrap_or_default();
+    let sources = match found {
         Some(found) => found.deployed.sources().await?,
         None => search.engine.apps().sources(name).await?,
     };
-    for (id, source) in sources {
-        let services = Vec::from_iter(release.services.iter().filter(|(_, it)| it.source_id == id));
-        if services.is_empty() {
+
+    let mut projects = BTreeMap::new();
+    for (name, image) in &mut list.images {
+        let own = &current.services[name];
+        let versions = releases.iter().filter_map(|release| release.services.get(name));
+        let mut same = versions.filter(|it| it.image == own.image && it.image_id == own.image_id);
+        let Some((id, source)) = same.find_map(|it| sources.get_key_value(&it.source_id)) else {
             continue;
+        };
+        if !projects.contains_key(id) {
+            projects.insert(id, load_source(source)?);
         }
-        let project = load_source(&source)?;
-        for (name, _) in services {
-            if let Some(image) = list.images.get_mut(name) {
-                image.build = project.service(name).map(build_digest);
-            }
-        }
+        image.build = projects[id].service(name).map(build_digest);
     }
     Ok(())
 }

@@ -153,10 +153,17 @@ if [ "$RUNTIME" = cluster ]; then
     # environments.sh has the promotions on an engine.
     printf '[staging]\nssh://server.test\n[production]\nssh://server.test\n' >.isopod-servers
     sed -i s/three/four/ web/start
+    isopod registry --data-root /var/lib/registry 2>/run/registry.log &
+    publish() { isopod import -c "ENV VERSION=$1" /run/rootfs.tar 127.0.0.1:5000/db && await isopod push 127.0.0.1:5000/db && isopod rmi 127.0.0.1:5000/db && isopod pull 127.0.0.1:5000/db; }
+    publish tested
+    sed -i 's|image: demo|image: 127.0.0.1:5000/db|' compose.yaml
     commit staging
     echo test-key | client env set -E staging KEY
     client up -E staging --cluster
-    MARK=unused client promote --from staging --to production
+    publish untested
+    MARK=other fails '--accept input:web-build' client promote --from staging --to production
+    MARK=other client promote --from staging --to production --accept input:web-build
+    is tested client exec -E production -T db sh -c 'echo $VERSION' </dev/null
     is 'four production second-key' client exec -E production -T web cat /tmp/page </dev/null
     says 'promote shop-staging release 1' client releases -E production
 

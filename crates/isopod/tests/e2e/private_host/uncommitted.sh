@@ -23,5 +23,6 @@ fails '--accept abandon:/srv/shop/html' up ./html:/www
 is '' isopod ps --all --quiet
 
 up ./data:/www
+up ".:/www:ro', './.env:/www/.env:ro"
 rm laptop/shop/.env
 up .:/www:ro

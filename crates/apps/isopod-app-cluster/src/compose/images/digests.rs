@@ -3,11 +3,14 @@
 //! As in Compose, `up` asks a registry about a tag only for `pull_policy: always`, or if the image is
 //! missing. Otherwise a service keeps its digest until the engine has a newer image under the tag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
 use http::Method;
+use isopod_app::{Loss, LossClass};
+use isopod_app_api::Promotion;
+use isopod_app_checkout::promoted_image;
 use isopod_base::times::Timestamp;
 use isopod_client::api::optional;
 use isopod_compose::{Project, Service};
@@ -84,6 +87,42 @@ pub(super) async fn pin(
         target.images.extend(pinned.map(|pinned| (service.name.clone(), pinned)));
     }
     Ok(unpinned)
+}
+
+/// Gives the services that the project does not build the images of a promotion. Returns a loss for
+/// each that the nodes could not pull.
+pub(super) async fn promote(
+    engine: &Engine,
+    promotion: &Promotion,
+    project: &Project,
+    target: &mut Target,
+) -> Result<BTreeSet<Loss>> {
+    let mut losses = BTreeSet::new();
+    for service in project.services.values().filter(|service| service.at("build").is_none()) {
+        let Some(id) = promoted_image(promotion, project, service)? else { continue };
+        let (name, image) = (&service.name, project.image_of(service));
+        let chosen = find(engine, target.images.get(name).unwrap_or(&image)).await?;
+        if chosen.is_some_and(|it| it.id == id) {
+            continue;
+        }
+
+        let promoted = find(engine, id).await?;
+        let named = promoted.as_ref().and_then(|it| own_digest(&image, &it.repo_digests));
+        let pinned = named.and_then(|it| it.split_once('@')).map(|it| with_digest(&image, it.1));
+        match pinned {
+            Some(pinned) if pull(engine, service, &pinned).await? => {
+                target.images.insert(name.clone(), pinned);
+            }
+            _ => {
+                let text = format!(
+                    "{name} gets another {image} than {} runs, since no registry has that one",
+                    promotion.application
+                );
+                losses.insert(Loss::new(LossClass::Input, &format!("{name}-image"), text));
+            }
+        }
+    }
+    Ok(losses)
 }
 
 impl Unpinned {

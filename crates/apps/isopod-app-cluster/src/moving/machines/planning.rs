@@ -139,7 +139,10 @@ impl<'a> Planner<'a> {
         losses.add_engine_layers(engine, &self.containers).await?;
         let guarded = forwarder::routes_by_address(self.project)?;
         if !guarded.is_empty() {
-            let addresses: Vec<IpAddr> = self.source.agent.call(&Request::Addresses).await?;
+            let mut addresses: Vec<IpAddr> = self.source.agent.call(&Request::Addresses).await?;
+            // Behind a cloud's NAT, a machine does not know its public address.
+            let url = self.source.engine.client.endpoint.to_string();
+            addresses.extend(url.split(['/', '@', ':']).find_map(|it| it.parse::<IpAddr>().ok()));
             for route in guarded.iter().filter(|route| !forwarder::trusts(route, &addresses)) {
                 losses.add_visitors(&route.hosts.join(", "), &addresses);
             }

@@ -14,8 +14,6 @@ use tokio::time::sleep;
 
 use super::{POLL_INTERVAL, Request, keeps_running, list_pods, say};
 
-/// The time for a pod to give up on its connection to the lost node, and to start again.
-const PATIENCE: Duration = Duration::from_secs(90);
 /// The time for a pod to get a node. The cluster has one node less, so it may never get one.
 const SCHEDULING_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -30,15 +28,21 @@ pub(super) async fn await_projects(
     let began = Instant::now();
     let mut announced = BTreeSet::new();
     loop {
-        let pods = list_pods(client, &Query::default()).await;
-        let pods = pods.context("the node is replaced, but its services cannot be checked")?;
+        let pods = match list_pods(client, &Query::default()).await {
+            // The store may still be choosing a leader.
+            Err(_) if began.elapsed() < request.wait_timeout => {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            pods => pods.context("the node is replaced, but its services cannot be checked")?,
+        };
         let users = pods.iter().filter(|pod| transfer.is_used_by(pod));
         let projects = BTreeSet::from_iter(users.chain(left).filter_map(project));
         let is_affected = |pod: &Pod| project(pod).is_some_and(|it| projects.contains(&it));
         let unready = Vec::from_iter(pods.iter().filter(|it| is_affected(it) && is_unready(it)));
 
         let waited = began.elapsed();
-        if unready.iter().all(|pod| waited >= patience(pod).min(request.wait_timeout)) {
+        if unready.iter().all(|pod| waited >= patience(pod, request.wait_timeout)) {
             let problems = Vec::from_iter(unready.into_iter().map(describe));
             ensure!(problems.is_empty(), "the node is replaced, but {}", problems.join(", and "));
             return Ok(());
@@ -63,8 +67,8 @@ fn is_unready(pod: &Pod) -> bool {
     pod.is_active() && keeps_running(pod) && !pod.is_ready()
 }
 
-fn patience(pod: &Pod) -> Duration {
-    if pod.spec.node_name.is_empty() { SCHEDULING_PATIENCE } else { PATIENCE }
+fn patience(pod: &Pod, limit: Duration) -> Duration {
+    if pod.spec.node_name.is_empty() { SCHEDULING_PATIENCE.min(limit) } else { limit }
 }
 
 /// Returns `NAMESPACE/SERVICE`.
