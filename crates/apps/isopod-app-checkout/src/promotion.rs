@@ -26,8 +26,11 @@ pub fn promoted_image<'a>(
         |other: &&Service| other.at("build").is_some() && project.image_of(other) == name;
     let builders = Vec::from_iter(project.services.values().filter(builds_it));
     if builders.is_empty() {
-        // A cluster adds the digest to a name.
-        let is_same = |other: &str| other == name || other.split('@').next() == Some(&name);
+        // A cluster adds the tag and the digest to a name.
+        let is_same = |other: &str| {
+            let tagged = other.split('@').next().unwrap_or(other);
+            other == name || tagged.trim_end_matches(":latest") == name.trim_end_matches(":latest")
+        };
         return Ok(own.filter(|image| is_same(&image.name)).map(|image| image.id.as_str()));
     }
 

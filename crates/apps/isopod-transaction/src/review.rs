@@ -13,7 +13,9 @@ use isopod_app::{Application, Commit, Loss, LossClass};
 
 /// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
 const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
-const UPLOAD_DIRECTORIES: [&str; 3] = ["attachments", "upload", "uploads"];
+const UPLOAD_DIRECTORIES: [&str; 4] = ["attachments", "media", "upload", "uploads"];
+/// The hidden directories whose SQLite files are a tool's or a browser's.
+const HIDDEN_SCRATCH_NAMES: [&str; 4] = ["cache", "config", "local", "mozilla"];
 /// Directories and files that a program or a package manager makes again.
 const SCRATCH_NAMES: [&str; 12] = [
     "__pycache__",
@@ -158,6 +160,10 @@ pub fn release(
     let mut losses = BTreeSet::from_iter(exchanged_data(present, proposal));
     losses.extend(shared_data(present, proposal, is_guarded));
     losses.extend(neighbours::taken_images(application, present, proposal));
+    // A preview starts empty, and is as public as its production.
+    if is_guarded || proposal.is_sent {
+        losses.extend(unclaimed_installers(application, proposal));
+    }
     if !is_guarded {
         return losses;
     }
@@ -171,7 +177,6 @@ pub fn release(
     losses.extend(history::left_behind(application, present, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| open_port(port, service)));
-    losses.extend(unclaimed_installers(application, proposal));
     losses.extend(neighbours::second_application(application, present, proposal));
 
     if let Some(takeover) = other_project(application, proposal) {
@@ -266,8 +271,13 @@ pub fn competing_replicas<'a>(
 #[must_use]
 pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
     let is_scratch = |path: &Path| {
-        let mut names = path.iter().filter_map(OsStr::to_str);
-        names.any(|name| name.starts_with('.') || SCRATCH_NAMES.contains(&name))
+        // Flask keeps uploads among its static files, and n8n its database in a hidden directory.
+        let has_uploads = path.ancestors().any(|it| it.ends_with("static/uploads"));
+        let is_sqlite = path.extension().is_some_and(|it| it == "sqlite" || it == "sqlite3");
+        path.iter().filter_map(OsStr::to_str).any(|name| match name.strip_prefix('.') {
+            Some(hidden) => !is_sqlite || HIDDEN_SCRATCH_NAMES.contains(&hidden),
+            None => SCRATCH_NAMES.contains(&name) && !(name == "static" && has_uploads),
+        })
     };
     let has_name = |path: &Path, names: &[&str]| names.iter().any(|name| path.ends_with(name));
     let parents = BTreeSet::from_iter(added.iter().filter_map(|path| path.parent()));
@@ -634,6 +644,9 @@ mod tests {
             ("/pg/PG_VERSION /pg/base/1/PG_VERSION", "/pg"),
             ("/www/uploads /www/uploads/2027 /www/uploads/.htaccess", ""),
             ("/tmp/a.db /var/cache/a.db /root/.pki/cert9.db /etc/aliases.db", ""),
+            ("/app/static/uploads/a.jpg /app/static/media/a.svg", "/app/static/uploads"),
+            ("/app/media/a.jpg /root/.cache/a.sqlite", "/app/media"),
+            ("/root/.n8n/database.sqlite", "/root/.n8n/database.sqlite"),
             ("/app/celerybeat-schedule.db", ""),
         ] {
             let data = data_among(&Vec::from_iter(added.split(' ').map(PathBuf::from)));
@@ -644,7 +657,14 @@ mod tests {
 
     #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 23] = [
+        let cases: [(Edit, &str); 24] = [
+            (
+                |application, _, new| {
+                    application.name = "shop--fix".into();
+                    (new.is_sent, new.installers) = (true, set(&["blog"]));
+                },
+                "expose:blog-installer",
+            ),
             // A hotfix between two jobs of CI.
             (
                 |application, _, new| {

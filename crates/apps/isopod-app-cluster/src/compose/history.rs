@@ -160,7 +160,8 @@ impl History {
     /// Reports whether a release gives a service the files and secrets that it has now.
     pub(crate) fn has_present_stores(&self, number: u64, name: &str) -> bool {
         let [then, now] = [self.models.get(&number), self.present_model()].map(|it| it?.get(name));
-        then.zip(now).is_some_and(|(then, now)| then.stores.is_subset(&now.stores))
+        then.zip(now)
+            .is_some_and(|(then, now)| then.mounted_stores().is_subset(&now.mounted_stores()))
     }
 
     fn present_model(&self) -> Option<&Services> {

@@ -118,9 +118,12 @@ async fn provide(
         }
     }
 
-    let unpinned = digests::pin(engine, connection, &query, project, target).await?;
+    let mut unpinned = digests::pin(engine, connection, &query, project, target).await?;
     if let Some(promotion) = request.provenance.upload().and_then(|it| it.promotion.as_ref()) {
-        consent(digests::promote(engine, promotion, project, target).await?, &request.accepted)?;
+        consent(
+            digests::promote(engine, promotion, project, target, &mut unpinned).await?,
+            &request.accepted,
+        )?;
     }
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);

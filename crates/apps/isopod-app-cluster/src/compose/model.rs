@@ -1,7 +1,7 @@
 //! The model of a release on a cluster: the objects of each service.
 //!
-//! It only names the Secrets and ConfigMaps of the mounts, its stores. Those never change, and stay
-//! as long as a release names them.
+//! It only names the Secrets and ConfigMaps of the mounts and of secret variables, its stores. Those
+//! never change, and stay as long as a release names them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,6 +97,16 @@ impl ServiceRelease {
         let differs =
             |(path, volume): (&String, &Volume)| others.get(path).is_some_and(|it| it != volume);
         self.secret_volumes().iter().any(differs)
+    }
+
+    /// Returns its stores without that of its secret variables.
+    pub(super) fn mounted_stores(&self) -> BTreeSet<&(String, String)> {
+        let controller: Controller = view(self.controller());
+        let pod = controller.pod();
+        let variables = pod.init_containers.iter().chain(&pod.containers).flat_map(|it| &it.env);
+        let sources = variables.filter_map(|it| it.value_from.as_ref()?.secret_key_ref.as_ref());
+        let unmounted = BTreeSet::from_iter(sources.map(|it| &it.name));
+        self.stores.iter().filter(|(_, name)| !unmounted.contains(name)).collect()
     }
 
     /// Returns the volumes of the service's `secrets`, without their names, by their paths.

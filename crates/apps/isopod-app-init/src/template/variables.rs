@@ -56,6 +56,13 @@ impl Template {
                 all.entry(name).or_default();
             }
         }
+        for section in ["configs", "secrets"] {
+            for (_, definition) in children(&mut self.compose, section) {
+                if let Some(name) = definition.get("environment") {
+                    all.entry(tree::text(name)).or_default();
+                }
+            }
+        }
         all
     }
 

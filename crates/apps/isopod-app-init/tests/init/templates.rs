@@ -314,3 +314,14 @@ fn the_secrets_that_a_catalogue_spells_out_are_replaced() {
     assert_eq!(variable("DATABASE_URL"), format!("postgres://postgres:{password}@db/postgres"));
     assert_eq!((db.text("image"), secrets.len()), (Some("postgres"), 3));
 }
+
+#[test]
+fn a_password_that_only_a_secret_names_is_generated() {
+    let compose = "services: {db: {image: postgres, secrets: [password]}}\n\
+                   secrets: {password: {environment: DB_PASSWORD}}\n";
+    let settings = "[config]\nenv = [\"DB_PASSWORD=${password:32}\"]\n";
+    let catalog = [("app/docker-compose.yml", compose), ("app/template.toml", settings)];
+    let (directory, shown) = convert(&catalog, "--template app");
+    let (_, secrets) = load_with_secrets(&directory, &shown.unwrap());
+    assert_eq!(secrets["DB_PASSWORD"].len(), 32);
+}

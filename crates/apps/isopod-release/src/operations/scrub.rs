@@ -109,8 +109,7 @@ impl Worker<'_> {
     /// Fails if a model would show a copy of another application's data to any visitor.
     pub(super) fn check_visitors(&self, model: &Model) -> Result<()> {
         let Some(source) = self.store.data_source()? else { return Ok(()) };
-        let advice =
-            ". `isopod rollback --data` to a checkpoint from before the copy ends this rule";
+        let advice = ". `isopod rollback --data` to the checkpoint that the first copy has set aside ends this rule";
         check_guarded(&model.project(self.engine.name, &[]), &source, advice)
     }
 
@@ -348,7 +347,8 @@ impl Worker<'_> {
 fn check_guarded(project: &Project, source: &str, advice: &str) -> Result<()> {
     for service in project.services.values() {
         // The guards in Traefik's labels, and those of a proxy on a shared network, are not known here.
-        let is_for_traefik = service.labels("labels").keys().any(|it| it.starts_with("traefik."));
+        let is_for_traefik =
+            service.labels("labels").get("traefik.enable").is_some_and(|it| it != "false");
         let mut networks = service.references("networks").into_iter();
         let is_shared = networks.any(|(key, _)| {
             project.networks.get(key).is_some_and(|it| it.get("external").is_some())

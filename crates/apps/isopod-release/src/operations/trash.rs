@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use isopod_app::{Application, Author, Inventory, Options, Place, Release, VariableChanges};
 use isopod_app_service::{Guidance, Requester, consent};
 use isopod_base::files::FileError;
+use isopod_base::times::Timestamp;
 use isopod_client::api::optional;
 use isopod_compose::labels;
 use isopod_compose_executor::data::has_data;
 use isopod_compose_executor::{Labeled, Model, WholeModel, containers, is_copy};
 use isopod_docker_types::{ContainerSummary, Filters, VolumeCreateRequest};
+use isopod_transaction::checkpoints::time_of;
 use isopod_transaction::review::{self, Removal};
 use isopod_trash::{AnonymousMount, Item, OpenEntry, Origin, Trash};
 
@@ -93,36 +95,36 @@ impl Worker<'_> {
         Ok(Some((origin, volume.mountpoint.into())))
     }
 
-    /// Deletes an entry for good, and the checkpoints that have nothing but its deleted volumes.
-    pub(super) async fn erase(&self, id: &str) -> Result<()> {
+    /// Deletes an entry for good. If `down` has made it, the checkpoints that have nothing but its data
+    /// go too. Any other checkpoint with that data is named.
+    pub(super) fn erase(&self, id: &str) -> Result<()> {
         let name = self.engine.name;
         let entry = Trash::of(self.engine.data_root).open(name, id)?;
-        let mut deleted = BTreeSet::new();
-        for origin in entry.items.iter().map(|item| &item.origin) {
-            let Origin::Volume { name, .. } = origin else { continue };
-            if optional(self.engine.client.volumes().inspect(name).await)?.is_none() {
-                deleted.insert(name.clone());
+        let moved = entry.items.iter().filter(|item| !item.is_left_in_place);
+        let erased = BTreeSet::from_iter(moved.map(|item| item.origin.name()));
+        let is_deletion = entry.author.command.split(' ').next() == Some("down");
+
+        // A later checkpoint has the data of a new volume of the same name.
+        let mut earlier = self.checkpoints().of_application(name)?;
+        let deleted_at = Timestamp::parse(&entry.author.time).ok();
+        earlier.retain(|it| deleted_at.is_some_and(|time| time_of(it) <= time));
+
+        let mut kept = Vec::new();
+        for checkpoint in earlier {
+            if is_deletion && checkpoint.data.iter().all(|data| erased.contains(data)) {
+                self.checkpoints().erase(name, &checkpoint.id)?;
+                self.checkpoints().erase_bases(name, None)?;
+            } else if checkpoint.data.iter().any(|data| erased.contains(data)) {
+                kept.push(checkpoint.id);
             }
         }
         entry.erase()?;
 
-        let mut kept = Vec::new();
-        for checkpoint in self.checkpoints().of_application(name)? {
-            if checkpoint.data.iter().all(|data| deleted.contains(data)) {
-                self.checkpoints().erase(name, &checkpoint.id)?;
-            } else if checkpoint.data.iter().any(|data| deleted.contains(data)) {
-                kept.push(checkpoint.id);
-            }
-        }
         if !kept.is_empty() {
             self.peer.warn(format!(
-                "the checkpoints {} have this data too, beside other data: `isopod checkpoints --erase` \
-                 deletes one",
+                "the checkpoints {} have versions of this data: `isopod checkpoints --erase` deletes one",
                 kept.join(", ")
             ));
-        }
-        if !deleted.is_empty() {
-            self.checkpoints().erase_bases(name, None)?;
         }
         Ok(())
     }

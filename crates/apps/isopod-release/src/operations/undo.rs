@@ -115,8 +115,9 @@ impl Worker<'_> {
         // An anonymous volume needs a container, and that needs the other volumes.
         let (anonymous, named): (Vec<_>, Vec<_>) =
             data_items(&checkpoint).partition(|it| mount_of(&it.origin).is_some());
+        let mut restored = BTreeSet::new();
         for item in named {
-            self.restore_item(&checkpoint, item).await?;
+            restored.extend(self.restore_item(&checkpoint, item).await?);
         }
         if let Some((release, model)) = state.release {
             let mut unmounted = Vec::new();
@@ -128,15 +129,12 @@ impl Worker<'_> {
             self.create_users(&release, model, &unmounted).await?;
         }
         for item in anonymous {
-            self.restore_item(&checkpoint, item).await?;
+            restored.extend(self.restore_item(&checkpoint, item).await?);
         }
 
         let present = self.engine.data_of(&self.store.load()?).await?;
-        let is_replaced = |item: &Item| {
-            data_items(&checkpoint).any(|saved| label(&saved.origin) == label(&item.origin))
-        };
         let mut data = present.items.iter().filter(|item| !is_copy(&item.origin.name()));
-        if copied_from.is_none() && data.all(is_replaced) {
+        if copied_from.is_none() && data.all(|item| restored.contains(&label(&item.origin))) {
             self.store.unmark_copy()?;
         }
         self.store.mark_complete()
@@ -290,7 +288,12 @@ impl Worker<'_> {
         Ok(projects.map(str::to_owned).collect())
     }
 
-    async fn restore_item(&self, checkpoint: &OpenCheckpoint, item: &Item) -> Result<()> {
+    /// Returns the item's label, unless it is kept as it is.
+    async fn restore_item(
+        &self,
+        checkpoint: &OpenCheckpoint,
+        item: &Item,
+    ) -> Result<Option<String>> {
         let name = label(&item.origin);
         let target = match self.fate(item).await? {
             Fate::Restore(Some(target)) => target,
@@ -298,12 +301,12 @@ impl Worker<'_> {
             Fate::Keep(other) => {
                 self.peer
                     .warn(format!("{name} is not rolled back, since {other} writes to it too"));
-                return Ok(());
+                return Ok(None);
             }
         };
         checkpoint.restore(item, &target)?;
         self.peer.note(format_args!("Data {name}  Restored"));
-        Ok(())
+        Ok(Some(name))
     }
 
     /// Brings back the copies of files that have expired with the checkpoint's release.

@@ -259,6 +259,9 @@ fn restore(settings: &Settings, mut order: Order<'_>) -> Result<()> {
         state: state.as_ref(),
         is_confirmed: order.is_confirmed,
     };
+    if is_new_machine && !order.is_confirmed && !options.is_dry_run {
+        confirm_take_over(&whole, &order.selection, backup)?;
+    }
     let is_handled = request.run(&order.selection)?;
     if is_handled {
         return Ok(());
@@ -319,9 +322,6 @@ fn restore_selection(
     let plan = Plan::new(&session, selection, order.kubeconfig)?;
     plan.outline.agree(session.options.is_dry_run || is_confirmed)?;
     let Some(state) = state else { return Ok(()) };
-    if is_new_machine && !is_confirmed {
-        confirm_take_over(&session, backup)?;
-    }
     whole.settings.record(|_| {})?;
 
     // A copy must not clear the mark of the original's unfinished restore.
@@ -367,15 +367,18 @@ fn restore_selection(
 
 /// Asks a person who restores a server's applications on another machine, and may only be trying the
 /// backup. A script that does so is a recovery.
-fn confirm_take_over(session: &Session<'_>, backup: &Backup) -> Result<()> {
+fn confirm_take_over(session: &Session<'_>, selection: &Selection, backup: &Backup) -> Result<()> {
     let engine = session.engine;
     let is_own = engine.run(engine.client.info())?.id == backup.machine.engine_id;
     if is_own || session.options.is_copy || !std::io::stdin().is_terminal() {
         return Ok(());
     }
 
-    let mut has_production = session.manifest.cluster.is_some();
-    for project in session.manifest.projects.keys() {
+    let is_selected =
+        |name: &&String| selection.is_everything() || selection.projects.contains(name);
+    let starts_any = selection.is_everything() || !selection.projects.is_empty();
+    let mut has_production = starts_any && session.manifest.cluster.is_some();
+    for project in session.manifest.projects.keys().filter(is_selected) {
         has_production |= session.engine_record(project)?.application.is_guarded();
     }
     if !has_production {

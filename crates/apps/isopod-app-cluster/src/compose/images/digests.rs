@@ -96,11 +96,21 @@ pub(super) async fn promote(
     promotion: &Promotion,
     project: &Project,
     target: &mut Target,
+    unpinned: &mut Unpinned,
 ) -> Result<BTreeSet<Loss>> {
     let mut losses = BTreeSet::new();
     for service in project.services.values().filter(|service| service.at("build").is_none()) {
         let Some(id) = promoted_image(promotion, project, service)? else { continue };
         let (name, image) = (&service.name, project.image_of(service));
+        // Its pods may run another image under the plain tag.
+        unpinned.0.remove(name);
+        let builds_it = |it: &&Service| it.at("build").is_some() && project.image_of(it) == image;
+        let builder = project.services.values().find(builds_it);
+        if let Some(built) = builder.and_then(|it| target.images.get(&it.name)).cloned() {
+            target.images.insert(name.clone(), built);
+            continue;
+        }
+
         let chosen = find(engine, target.images.get(name).unwrap_or(&image)).await?;
         if chosen.is_some_and(|it| it.id == id) {
             continue;
