@@ -13,9 +13,7 @@ use isopod_app::{Application, Commit, Loss, LossClass};
 
 /// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
 const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
-const UPLOAD_DIRECTORIES: [&str; 4] = ["attachments", "media", "upload", "uploads"];
-/// The hidden directories whose SQLite files are a tool's or a browser's.
-const HIDDEN_SCRATCH_NAMES: [&str; 4] = ["cache", "config", "local", "mozilla"];
+const UPLOAD_DIRECTORIES: [&str; 3] = ["attachments", "upload", "uploads"];
 /// Directories and files that a program or a package manager makes again.
 const SCRATCH_NAMES: [&str; 12] = [
     "__pycache__",
@@ -273,9 +271,9 @@ pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
     let is_scratch = |path: &Path| {
         // Flask keeps uploads among its static files, and n8n its database in a hidden directory.
         let has_uploads = path.ancestors().any(|it| it.ends_with("static/uploads"));
-        let is_sqlite = path.extension().is_some_and(|it| it == "sqlite" || it == "sqlite3");
+        let is_main_database = path.ends_with("database.sqlite");
         path.iter().filter_map(OsStr::to_str).any(|name| match name.strip_prefix('.') {
-            Some(hidden) => !is_sqlite || HIDDEN_SCRATCH_NAMES.contains(&hidden),
+            Some(hidden) => !is_main_database || SCRATCH_NAMES.contains(&hidden),
             None => SCRATCH_NAMES.contains(&name) && !(name == "static" && has_uploads),
         })
     };
@@ -348,10 +346,18 @@ fn unclaimed_installers<'a>(
         application.current_release().is_none_or(|it| !it.services.contains_key(*service))
             && !proposal.mounts.iter().any(|mount| mount.service == **service && is_own_data(mount))
     };
-    proposal.installers.iter().filter(is_fresh).map(|service| {
+    let advice = match isopod_app::parent_of(&application.name) {
+        Some(_) => {
+            "put `allow: ${VISITORS:-off}` into its x-isopod, and store your address with `env set --previews VISITORS`"
+        }
+        None => {
+            "put `allow: YOUR-ADDRESS` into its x-isopod, or its port on 127.0.0.1, until you have run that"
+        }
+    };
+    proposal.installers.iter().filter(is_fresh).map(move |service| {
         let text = format!(
             "{service} starts with an installer, with which any visitor can become its administrator: \
-             put `allow: YOUR-ADDRESS` into its x-isopod, or its port on 127.0.0.1, until you have run that"
+             {advice}"
         );
         Loss::new(LossClass::Expose, &format!("{service}-installer"), text)
     })
@@ -645,7 +651,7 @@ mod tests {
             ("/www/uploads /www/uploads/2027 /www/uploads/.htaccess", ""),
             ("/tmp/a.db /var/cache/a.db /root/.pki/cert9.db /etc/aliases.db", ""),
             ("/app/static/uploads/a.jpg /app/static/media/a.svg", "/app/static/uploads"),
-            ("/app/media/a.jpg /root/.cache/a.sqlite", "/app/media"),
+            ("/app/.data/contents.sqlite /root/.cache/database.sqlite", ""),
             ("/root/.n8n/database.sqlite", "/root/.n8n/database.sqlite"),
             ("/app/celerybeat-schedule.db", ""),
         ] {

@@ -5,19 +5,8 @@ use crate::node::{Kind, Node};
 use crate::project::{Project, Service};
 
 const TAKES_ALL_FIELD: &str = "x-stored-variables";
-const SECRET_WORDS: [&str; 11] = [
-    "CREDENTIALS",
-    "DSN",
-    "KEY",
-    "PASS",
-    "PASSWD",
-    "PASSWORD",
-    "PWD",
-    "SALT",
-    "SECRET",
-    "WEBHOOK",
-    "TOKEN",
-];
+const SECRET_WORDS: [&str; 7] =
+    ["CREDENTIALS", "KEY", "PASS", "PASSWD", "PASSWORD", "SECRET", "TOKEN"];
 
 impl Service {
     /// Reports whether every stored variable goes into the service's environment.

@@ -84,7 +84,7 @@ impl<'a> Worker<'a> {
                 return Box::pin(self.fork(requester, request, accepted)).await;
             }
             Action::Cancel => return self.cancel(&author).await,
-            Action::Erase(id) => return self.erase(id),
+            Action::Erase(id) => return self.erase(id).await,
             Action::TakeCheckpoint(reason) => {
                 return self.checkpoint(&author, *reason).await.map(drop);
             }

@@ -347,8 +347,9 @@ impl Worker<'_> {
 fn check_guarded(project: &Project, source: &str, advice: &str) -> Result<()> {
     for service in project.services.values() {
         // The guards in Traefik's labels, and those of a proxy on a shared network, are not known here.
-        let is_for_traefik =
-            service.labels("labels").get("traefik.enable").is_some_and(|it| it != "false");
+        let labels = service.labels("labels");
+        let is_for_traefik = labels.keys().any(|it| it.to_lowercase().starts_with("traefik."))
+            && labels.get("traefik.enable").is_none_or(|it| it != "false");
         let mut networks = service.references("networks").into_iter();
         let is_shared = networks.any(|(key, _)| {
             project.networks.get(key).is_some_and(|it| it.get("external").is_some())

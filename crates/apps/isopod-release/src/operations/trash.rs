@@ -95,14 +95,23 @@ impl Worker<'_> {
         Ok(Some((origin, volume.mountpoint.into())))
     }
 
-    /// Deletes an entry for good. If `down` has made it, the checkpoints that have nothing but its data
-    /// go too. Any other checkpoint with that data is named.
-    pub(super) fn erase(&self, id: &str) -> Result<()> {
+    /// Deletes an entry for good. The checkpoints that have nothing but its volumes go too, unless
+    /// those exist again. Any other checkpoint with that data is named.
+    pub(super) async fn erase(&self, id: &str) -> Result<()> {
         let name = self.engine.name;
         let entry = Trash::of(self.engine.data_root).open(name, id)?;
         let moved = entry.items.iter().filter(|item| !item.is_left_in_place);
         let erased = BTreeSet::from_iter(moved.map(|item| item.origin.name()));
-        let is_deletion = entry.author.command.split(' ').next() == Some("down");
+        // After `rollback --data`, the checkpoints are the history of the volumes that are in use.
+        let volumes = self.engine.client.volumes();
+        let mut gone = BTreeSet::new();
+        for origin in entry.items.iter().map(|item| &item.origin) {
+            if matches!(origin, Origin::Volume { .. })
+                && optional(volumes.inspect(&origin.name()).await)?.is_none()
+            {
+                gone.insert(origin.name());
+            }
+        }
 
         // A later checkpoint has the data of a new volume of the same name.
         let mut earlier = self.checkpoints().of_application(name)?;
@@ -111,12 +120,14 @@ impl Worker<'_> {
 
         let mut kept = Vec::new();
         for checkpoint in earlier {
-            if is_deletion && checkpoint.data.iter().all(|data| erased.contains(data)) {
+            if checkpoint.data.iter().all(|data| gone.contains(data)) {
                 self.checkpoints().erase(name, &checkpoint.id)?;
-                self.checkpoints().erase_bases(name, None)?;
             } else if checkpoint.data.iter().any(|data| erased.contains(data)) {
                 kept.push(checkpoint.id);
             }
+        }
+        if !gone.is_empty() {
+            self.checkpoints().erase_bases(name, None)?;
         }
         entry.erase()?;
 

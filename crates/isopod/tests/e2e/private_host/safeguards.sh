@@ -102,7 +102,7 @@ inside true
 
 # A pod's spec has no password.
 # shellcheck disable=SC2016
-echo 'services: {uploader: {environment: {DB_PASSWORD: "hu$$(x)sh$$$$", URL: "db://me:hush@db/", MODE: plain}}}' >../secret.yaml
+echo 'services: {uploader: {environment: {DB_PASSWORD: "hu$$(x)sh$$$$", URL: "db://me:hush@db/", SENTRY_DSN: hush, MODE: plain}}}' >../secret.yaml
 up -f compose.yaml -f ../secret.yaml
 isopod kubectl -n shop get deployment uploader -o json >uploader.json
 if grep 'hush\|sh\$' uploader.json; then false; fi

@@ -81,7 +81,7 @@ is 0 forks
 # No later release shows it to strangers, and a second copy asks nothing.
 fails 'any visitor' isopod env unset -p shop-staging VISITORS
 fails 'any visitor' remote rollback -p shop-staging 1
-for way in 'ports: ["8080:80"]' 'labels: {traefik.enable: "true"}' 'networks: [edge]'; do
+for way in 'ports: ["8080:80"]' 'labels: {Traefik.Enable: "true"}' 'networks: [edge]'; do
     printf 'services: {db: {%s}}\nnetworks: {edge: {external: true}}' "$way" >../open.yaml
     fails 'through db' up shop-staging -f compose.yaml -f ../open.yaml
 done

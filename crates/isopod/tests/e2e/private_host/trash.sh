@@ -111,10 +111,14 @@ fails 'is incomplete' remote compose run --rm -T db true
 undo
 is whole remote compose run --rm -T db ls /rows
 
-# An erasure leaves no copy among the checkpoints.
+# An erasure leaves no copy among the checkpoints, unless they are the history of a volume in use.
 isopod checkpoints --take
-delete
 has_checkpoint() { grep -rqs --include checkpoint.json notes_rows /var/lib/isopod/checkpoints; }
+delete
+deleted=$(newest)
+remote up --wait
+isopod trash erase "$deleted" 2>&1 | grep 'have versions of this data'
+delete
 has_checkpoint
 isopod trash erase "$(newest)"
 if has_checkpoint; then false; fi

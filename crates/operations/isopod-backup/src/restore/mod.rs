@@ -376,7 +376,9 @@ fn confirm_take_over(session: &Session<'_>, selection: &Selection, backup: &Back
 
     let is_selected =
         |name: &&String| selection.is_everything() || selection.projects.contains(name);
-    let starts_any = selection.is_everything() || !selection.projects.is_empty();
+    let starts_any = selection.is_everything()
+        || !selection.projects.is_empty()
+        || !selection.namespaces.is_empty();
     let mut has_production = starts_any && session.manifest.cluster.is_some();
     for project in session.manifest.projects.keys().filter(is_selected) {
         has_production |= session.engine_record(project)?.application.is_guarded();
