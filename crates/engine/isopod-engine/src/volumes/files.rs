@@ -73,12 +73,12 @@ fn copy_attributes(original: &File, copy: &OwnedFd) -> io::Result<()> {
         let name = CString::new(path.file_name().map_or(&b"."[..], OsStr::as_bytes))?;
         let attributes = match open(original.as_fd(), parent) {
             Err(Errno::NOENT | Errno::NOTDIR) => continue,
-            directory => xattr::all(directory?, &name)?,
+            directory => xattr::all(&directory?, &name)?,
         };
 
         for (key, value) in attributes {
             // A security module gives each new file its own label.
-            let is_set = xattr::set(open(copy.as_fd(), parent)?, &name, &key, &value)?;
+            let is_set = xattr::set(&open(copy.as_fd(), parent)?, &name, &key, &value)?;
             if !is_set && !key.starts_with(b"security.") {
                 let (key, path) = (String::from_utf8_lossy(&key), path.display());
                 return Err(io::Error::other(format!("the copy of {path} cannot have {key}")));
