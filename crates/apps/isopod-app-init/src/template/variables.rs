@@ -124,6 +124,17 @@ impl Template {
 
     /// Names each value that `.env` will lack in the services that would have it from there.
     fn spell_out_environments(&mut self, inlined: &BTreeMap<String, String>) -> Result<()> {
+        // A secret or a config names its variable, so it gets the generated one behind that name.
+        for section in ["configs", "secrets"] {
+            for (_, definition) in children(&mut self.compose, section) {
+                let value = definition.get("environment").and_then(|it| inlined.get(it.as_str()?));
+                let name = value.and_then(|it| it.strip_prefix("${")?.strip_suffix('}'));
+                if let Some(name) = name.filter(|name| self.secrets.contains_key(*name)) {
+                    *entry(definition, "environment") = name.into();
+                }
+            }
+        }
+
         for (service_name, service) in children(&mut self.compose, "services") {
             for (name, value) in children(service, "environment") {
                 if value.is_null()

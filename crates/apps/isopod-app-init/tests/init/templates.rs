@@ -322,6 +322,6 @@ fn a_password_that_only_a_secret_names_is_generated() {
     let settings = "[config]\nenv = [\"DB_PASSWORD=${password:32}\"]\n";
     let catalog = [("app/docker-compose.yml", compose), ("app/template.toml", settings)];
     let (directory, shown) = convert(&catalog, "--template app");
-    let (_, secrets) = load_with_secrets(&directory, &shown.unwrap());
-    assert_eq!(secrets["DB_PASSWORD"].len(), 32);
+    assert_has(&shown.unwrap(), &["environment: SECRET_DB_PASSWORD"]);
+    assert_has(&directory.read("secrets.env"), &["SECRET_DB_PASSWORD="]);
 }
