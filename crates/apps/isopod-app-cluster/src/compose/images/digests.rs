@@ -116,8 +116,11 @@ pub(super) async fn promote(
             continue;
         }
 
-        let promoted = find(engine, id).await?;
-        let named = promoted.as_ref().and_then(|it| own_digest(&image, &it.repo_digests));
+        // A cluster's release names its digest, which the engine forgets once the tag has moved.
+        let mut digests = Vec::from_iter(promotion.images.get(name).map(|it| it.name.clone()));
+        digests.retain(|name| name.contains('@'));
+        digests.extend(find(engine, id).await?.into_iter().flat_map(|it| it.repo_digests));
+        let named = own_digest(&image, &digests);
         let pinned = named.and_then(|it| it.split_once('@')).map(|it| with_digest(&image, it.1));
         match pinned {
             Some(pinned) if pull(engine, service, &pinned).await? => {
