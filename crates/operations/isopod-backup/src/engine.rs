@@ -19,7 +19,6 @@ use isopod_docker_types::{
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
-use crate::manifest::Image;
 use crate::settings::{Settings, variable};
 
 pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
@@ -162,11 +161,15 @@ impl Engine {
         Ok(image.map(|image| image.id))
     }
 
-    /// Streams an image as `docker save` writes it.
-    pub(crate) fn save_image(&self, image: &Image) -> io::Result<Box<dyn Read + Send>> {
-        let names =
-            if image.names.is_empty() { std::slice::from_ref(&image.id) } else { &image.names };
-        let query: Vec<_> = names.iter().map(|name| ("names", name.as_str())).collect();
+    /// Streams an image as `docker save` writes it, but without its `omitted_layers` lowest layers.
+    pub(crate) fn save_image(
+        &self,
+        names: &[String],
+        omitted_layers: usize,
+    ) -> io::Result<Box<dyn Read + Send>> {
+        let omitted_layers = omitted_layers.to_string();
+        let mut query = Vec::from_iter(names.iter().map(|name| ("names", name.as_str())));
+        query.push(("omitLayers", &omitted_layers));
         let path = format!("/images/get{}", isopod_client::query(&query));
         let response = self.run(self.client.stream(Method::GET, &path, &[], Payload::Empty));
 

@@ -47,6 +47,6 @@ pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage, st
 pub use repository::{Listing, Repository, Retention, Snapshot};
 pub use store::Relay;
 pub use store::ssh_options;
-pub use write::{Content, Opener, Part, PauseEstimate, Report, Writer};
+pub use write::{Content, Opener, Part, PauseEstimate, Report, Section, Writer};
 
 type Result<T> = std::result::Result<T, Error>;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use isopod_restic::{Content, Part, Writer};
 
+use super::image_archive::sections;
 use super::store::{Job, why_unreadable};
 use crate::manifest::{Image, Manifest};
 use crate::output::with_progress;
@@ -40,7 +41,7 @@ impl Job<'_> {
         loop {
             let engine = self.engine.clone();
             let wanted = image.clone();
-            let content = Content::Immutable(Box::new(move || engine.save_image(&wanted)));
+            let content = Content::Immutable(Box::new(move || sections(&engine, &wanted)));
             let failure = why_unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))?;
 
             // The engine writes the archive by the names, so it may hold another image.

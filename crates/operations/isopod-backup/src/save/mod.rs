@@ -5,6 +5,7 @@ mod cluster;
 mod configuration;
 mod engine;
 mod estimate;
+mod image_archive;
 mod images;
 mod instant;
 pub(crate) mod inventory;

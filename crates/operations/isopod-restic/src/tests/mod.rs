@@ -9,6 +9,7 @@ mod races;
 mod removal;
 mod requests;
 mod rest;
+mod sections;
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -32,6 +33,10 @@ use crate::{
 };
 
 pub(crate) const SFTP_SERVER: &str = "/usr/lib/openssh/sftp-server";
+
+fn immutable(opener: crate::Opener) -> Content {
+    Content::Immutable(Box::new(|| Ok(vec![crate::Section::Stream(opener)])))
+}
 
 /// A folder whose changes fail after a number of them, as after a kill or on a full disk.
 struct Failing {
@@ -251,7 +256,7 @@ fn streams_have_their_sizes() {
     for (dump_size, image_size) in [(3_000_000, 700), (0, 5), (12, 5)] {
         let mut writer = repository.writer(&lock, parent.as_ref()).expect("writer");
         writer.add(vec![Part::new("/dumps/db", Content::Stream(opener(dump_size)))]).expect("add");
-        let image = Part::new("/images/a.tar", Content::Immutable(opener(image_size)));
+        let image = Part::new("/images/a.tar", immutable(opener(image_size)));
         writer.add(vec![image]).expect("add");
         let snapshot = writer.commit("host", &[]).expect("commit");
 
@@ -274,7 +279,7 @@ fn an_image_that_was_stored_without_its_size_gets_it() -> Result<()> {
     let back_up = |parent: Option<&Snapshot>| {
         let opener: crate::Opener = Box::new(|| Ok(Box::new(io::repeat(b'x').take(700))));
         let mut writer = repository.writer(&lock, parent)?;
-        writer.add(vec![Part::new(path, Content::Immutable(opener))])?;
+        writer.add(vec![Part::new(path, immutable(opener))])?;
         writer.commit("host", &[])
     };
     let node_in = |snapshot: &Snapshot| repository.reader(snapshot)?.node(path);
@@ -353,7 +358,7 @@ fn changes_are_read_again_and_immutable_streams_are_not() {
     let lock = repository.lock(Access::Shared).expect("lock");
     let files = || vec![Part::new("/data", Content::Files(fixture.path("source")))];
     let image = |content: &'static [u8]| {
-        vec![Part::new("/image", Content::Immutable(Box::new(move || Ok(Box::new(content)))))]
+        vec![Part::new("/image", immutable(Box::new(move || Ok(Box::new(content)))))]
     };
 
     fixture.write("source/file", "old");

@@ -18,7 +18,7 @@ use rustix::fs::OFlags;
 
 use super::blocks::{BlockMap, Extent};
 use super::busy::{BusyFiles, Frozen, MIN_BUSY_BYTES, Original};
-use super::part::{Content, Filter, Opener, Part, Report};
+use super::part::{Content, Filter, Opener, Part, Report, Section};
 use crate::format::{Chunker, Handle, hash, node};
 use crate::packer::Packer;
 use crate::trees::Trees;
@@ -46,6 +46,8 @@ pub(super) struct Archiver {
     /// The data blobs that went to the packer.
     pub(super) added: HashSet<Id>,
     pub(super) added_bytes: u64,
+    /// The bodies of this snapshot's shared sections, by the IDs of their heads.
+    pub(super) shared_bodies: HashMap<Id, Vec<Handle>>,
     pub(super) warnings: BTreeSet<String>,
     pub(super) busy: BusyFiles,
 }
@@ -104,11 +106,13 @@ struct Entry<'a> {
 }
 
 impl Archiver {
-    /// Stores a part, apart from the files that the pass freezes.
+    /// Stores a part, apart from the files that the pass freezes. `siblings` are earlier files that
+    /// may share sections with it.
     pub(super) fn read(
         &mut self,
         part: Part,
         previous: Option<&Node>,
+        siblings: &[Node],
         pass: Pass,
     ) -> Result<Reading> {
         let Part { path, content, is_excluded, skips_unreadable } = part;
@@ -126,12 +130,17 @@ impl Archiver {
         let stored = match content {
             Content::Files(_) => self.store_root(&mut scan, previous),
             Content::Bytes(bytes) => {
-                self.store_stream(&path, Box::new(|| Ok(Box::new(Cursor::new(bytes)))))
+                let section = Section::Stream(Box::new(|| Ok(Box::new(Cursor::new(bytes)))));
+                self.store_sections(&path, vec![section], &[])
             }
-            Content::Stream(opener) => self.store_stream(&path, opener),
-            Content::Immutable(opener) => match previous.and_then(|it| self.reuse_stream(it)) {
+            Content::Stream(opener) => {
+                self.store_sections(&path, vec![Section::Stream(opener)], &[])
+            }
+            Content::Immutable(list) => match previous.and_then(|it| self.reuse_stream(it)) {
                 Some(node) => Ok(node.into()),
-                None => self.store_stream(&path, opener),
+                None => list()
+                    .map_err(Error::file("read", &path))
+                    .and_then(|sections| self.store_sections(&path, sections, siblings)),
             },
         };
 
@@ -366,32 +375,51 @@ impl Archiver {
         Ok(())
     }
 
-    fn store_stream(&mut self, path: &Path, opener: Opener) -> Result<Draft> {
+    fn store_sections(
+        &mut self,
+        path: &Path,
+        sections: Vec<Section>,
+        siblings: &[Node],
+    ) -> Result<Draft> {
         let mut node = node::synthetic("".as_ref(), NodeType::File);
         node.meta.mtime = Some(Timestamp::now());
         node.meta.atime = node.meta.mtime;
 
-        let stream = opener().map_err(Error::file("read", path))?;
-        self.append(stream.take(u64::MAX), path, &mut node, None)?;
+        for section in sections {
+            self.append_section(section, siblings, path, &mut node)?;
+        }
         Ok(node.into())
+    }
+
+    pub(super) fn append_stream(
+        &mut self,
+        opener: Opener,
+        path: &Path,
+        node: &mut Node,
+    ) -> Result<()> {
+        let stream = opener().map_err(Error::file("read", path))?;
+        self.append(stream.take(u64::MAX), path, node, None)
+    }
+
+    /// Returns the size of a blob, if the repository had it before this backup.
+    pub(super) fn stored_bytes(&self, blob: Handle) -> Option<u64> {
+        Some(self.trees.blobs.index.copies(blob).next()?.blob.plain_bytes())
     }
 
     /// Returns an earlier node if the repository has its content. Its size is taken from the index,
     /// because early releases recorded 0, which restic 0.14 restores as an empty file.
     fn reuse_stream(&self, previous: &Node) -> Option<Node> {
-        let index = &self.trees.blobs.index;
-        let size_of = |handle| Some(index.copies(handle).next()?.blob.plain_bytes());
-
         if !previous.is_file() {
             return None;
         }
         let mut node = previous.clone();
-        node.meta.size = node::content(previous).map(size_of).sum::<Option<u64>>()?;
+        let sizes = node::content(previous).map(|blob| self.stored_bytes(blob));
+        node.meta.size = sizes.sum::<Option<u64>>()?;
         Some(node)
     }
 
     /// Stores the input, and adds it to the end of a node's content and of its map.
-    fn append(
+    pub(super) fn append(
         &mut self,
         input: io::Take<impl Read>,
         path: &Path,

@@ -6,8 +6,9 @@ mod busy;
 mod estimate;
 mod part;
 mod scratch;
+mod sections;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,7 @@ use rustic_core::{FileType, TreeId};
 use self::archiver::{Archiver, Pass, Reading};
 use self::busy::BusyFiles;
 pub use self::estimate::PauseEstimate;
-pub use self::part::{Content, Opener, Part, Report};
+pub use self::part::{Content, Opener, Part, Report, Section};
 use crate::blobs::Blobs;
 use crate::format::{Chunker, node};
 use crate::index::Index;
@@ -81,6 +82,7 @@ impl<'a> Writer<'a> {
             is_hurried: false,
             added: HashSet::new(),
             added_bytes: 0,
+            shared_bodies: HashMap::new(),
             warnings,
             busy: BusyFiles::default(),
         };
@@ -221,7 +223,13 @@ impl<'a> Writer<'a> {
 
     fn read(&mut self, part: Part, pass: Pass) -> Result<Reading> {
         let previous = self.previous(&part.path)?;
-        self.archiver.read(part, previous.as_ref(), pass)
+        let siblings = match (&part.content, part.path.parent()) {
+            (Content::Immutable(_), Some(directory)) if previous.is_none() => {
+                self.previous_entries(directory)?
+            }
+            _ => Vec::new(),
+        };
+        self.archiver.read(part, previous.as_ref(), &siblings, pass)
     }
 
     fn complete(&mut self, reading: Reading) -> Result<StoredPart> {
@@ -254,6 +262,12 @@ impl<'a> Writer<'a> {
             Err(Error::NotInSnapshot(_) | Error::Damaged(_)) => Ok(None),
             node => node.map(Some),
         }
+    }
+
+    /// Returns the entries of a directory in the parent snapshot, unless they are missing or lost.
+    fn previous_entries(&self, directory: &Path) -> Result<Vec<Node>> {
+        let Some(directory) = self.previous(directory)? else { return Ok(Vec::new()) };
+        Ok(self.archiver.trees.children(&directory)?.unwrap_or_default())
     }
 
     /// Saves the directory above some parts, given their paths relative to it.

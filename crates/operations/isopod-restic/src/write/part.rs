@@ -16,8 +16,24 @@ pub enum Content {
     Bytes(Vec<u8>),
     /// One file of unknown size.
     Stream(Opener),
-    /// A stream that its path identifies. It is not opened if the parent snapshot has that path.
-    Immutable(Opener),
+    /// One file that its path identifies. Its sections are not listed if the parent snapshot has
+    /// that path.
+    Immutable(Box<dyn FnOnce() -> io::Result<Vec<Section>> + Send>),
+}
+
+/// A piece of a [`Content::Immutable`].
+pub enum Section {
+    /// Any bytes.
+    Stream(Opener),
+    /// Bytes that other files in the same directory may have too.
+    Shared {
+        /// The first bytes, which identify the body. They are fewer than 512 KiB, the least of a blob.
+        head: Vec<u8>,
+        /// The size of the body.
+        body_bytes: u64,
+        /// The rest. It is not opened if this snapshot or its parent has a section with that head.
+        body: Opener,
+    },
 }
 
 /// A file or tree of a snapshot. No part may lie inside another.
