@@ -33,6 +33,7 @@ pub mod spawn;
 pub mod clock_tuning;
 pub mod device;
 pub mod device_mapper;
+pub mod file_mode;
 pub mod fresh_signals;
 pub mod ipc;
 pub mod kernel_log;

@@ -93,6 +93,27 @@ enum Change {
     },
 }
 
+/// The attribute that a file has got.
+enum NewValue {
+    Mode(u32),
+    /// The user and the group.
+    Owner(u32, u32),
+}
+
+impl NewValue {
+    /// Returns the line of `-v` and `-c`.
+    fn describe(&self, path: &OsStr, changed: bool) -> Vec<u8> {
+        let (start, end) = match *self {
+            Self::Mode(mode) => {
+                let verb = if changed { "changed to" } else { "retained as" };
+                ("mode of '", format!("' {verb} {mode:04o} ({})\n", &mode::text(mode)[1..]))
+            }
+            Self::Owner(uid, gid) => ("changed ownership of '", format!("' to {uid}:{gid}\n")),
+        };
+        [start.as_bytes(), path.as_bytes(), end.as_bytes()].concat()
+    }
+}
+
 /// Returns a job with default options that changes nothing.
 fn default_job() -> Job {
     Job {
@@ -330,17 +351,13 @@ fn apply(
     status: &Stat,
     follow: bool,
 ) -> Result<()> {
-    let (outcome, changed, message) = match &job.change {
+    let (outcome, changed, value) = match &job.change {
         Change::Mode(change) => {
             let before = status.st_mode & 0o7777;
             let after =
                 change.apply(before, FileType::from_raw_mode(status.st_mode).is_dir(), job.umask);
             let outcome = set_mode(parent, name, after, follow);
-
-            let verb = if before == after { "retained as" } else { "changed to" };
-            let detail = format!("{verb} {after:04o} ({})\n", &mode::text(after)[1..]);
-            let message = [b"mode of '", path.as_bytes(), b"' ", detail.as_bytes()].concat();
-            (outcome, before != after, message)
+            (outcome, before != after, NewValue::Mode(after))
         }
         Change::Owner { uid, gid, from } => {
             if from.0.is_some_and(|uid| uid != status.st_uid)
@@ -360,18 +377,15 @@ fn apply(
 
             let changed = uid.is_some_and(|uid| uid != status.st_uid)
                 || gid.is_some_and(|gid| gid != status.st_gid);
-            let new_uid = uid.unwrap_or(status.st_uid);
-            let new_gid = gid.unwrap_or(status.st_gid);
-            let detail = format!("' to {new_uid}:{new_gid}\n");
-            let message = [b"changed ownership of '", path.as_bytes(), detail.as_bytes()].concat();
-            (outcome, changed, message)
+            let owner = NewValue::Owner(uid.unwrap_or(status.st_uid), gid.unwrap_or(status.st_gid));
+            (outcome, changed, owner)
         }
     };
 
     match outcome {
         Ok(()) => {
             if job.verbose || job.report_changes && changed {
-                cx.stdout.put(&message)?;
+                cx.stdout.put(&value.describe(path, changed))?;
             }
         }
         Err(_) if job.quiet => cx.failed = true,
@@ -380,12 +394,17 @@ fn apply(
     Ok(())
 }
 
-/// Sets a file's permissions. Unless `follow`, it does so through a descriptor, because the file
-/// may have been swapped for a symlink since it was examined.
+/// Sets a file's permissions. Unless `follow`, it follows no symlink, for which the file may have
+/// been swapped since it was examined.
 fn set_mode(parent: BorrowedFd<'_>, name: &OsStr, mode: u32, follow: bool) -> Result<(), Errno> {
     let mode = Mode::from_raw_mode(mode);
     if follow {
         return rustix::fs::chmodat(parent, name, mode, AtFlags::empty());
+    }
+
+    // After any failure, the slower way decides: it works on older kernels, and skips a symlink.
+    if isopod_sys::file_mode::set_no_follow(parent, name, mode).is_ok() {
+        return Ok(());
     }
 
     // `fchmodat` always follows symlinks, and `fchmod` refuses an `O_PATH` descriptor. The
