@@ -103,10 +103,8 @@ pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
 
 /// Stores the rest of a container's log. A full disk must not fail the removal that frees it, so the
 /// lines that do not fit are returned for [`after_removal`].
-pub(crate) async fn before_removal(api: &Api, name: &str) -> Option<Backlog> {
-    // The removal reports a container that does not exist.
-    let container = api.engine.inspector.container(name, false).await.ok()?;
-    store(api, &container, true).await.unwrap_or_else(|error| {
+pub(crate) async fn before_removal(api: &Api, container: &ContainerDetails) -> Option<Backlog> {
+    store(api, container, true).await.unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot keep the log of a removed container");
         None
     })

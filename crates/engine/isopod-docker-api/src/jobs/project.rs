@@ -71,8 +71,7 @@ impl Turn {
         let is_releasing = record.as_ref().is_some_and(|it| it.transaction.is_some());
         let is_elsewhere = record.is_some_and(|it| it.place != Place::Engine);
 
-        let mut containers = containers(api).await?;
-        containers.retain(|container| label(container, labels::PROJECT) == name);
+        let containers = containers(api, Some(name)).await?;
         Ok(Self { lock: lock.filter(|_| !is_releasing).map(Arc::new), is_elsewhere, containers })
     }
 
@@ -155,7 +154,7 @@ impl Project {
                 tracing::info!(application = self.name, service, "a job has ended");
                 self.watchers.remove(service);
             } else if !state.is_starting {
-                let watch = || tokio::spawn(watch(Arc::clone(api), id));
+                let watch = || tokio::spawn(watch(Arc::clone(api), self.name.clone(), id));
                 self.watchers.entry(service.to_owned()).or_insert_with(watch);
             }
         }
@@ -298,15 +297,15 @@ async fn launch(api: Arc<Api>, project: String, service: String, id: String, loc
             state.fail(Timestamp::now().seconds(), reason);
         }
     }
-    api.jobs.wake();
+    api.jobs.wake(&project);
 }
 
-async fn watch(api: Arc<Api>, id: String) {
+async fn watch(api: Arc<Api>, project: String, id: String) {
     if let Ok(wait) = api.engine.tasks.wait_container(&id, WaitCondition::NotRunning).await {
         // The pause keeps a wait that ends too early from spinning.
         tokio::join!(wait.result(), tokio::time::sleep(LOCK_POLL / 5));
     }
-    api.jobs.wake();
+    api.jobs.wake(&project);
 }
 
 /// Takes the lock of releases, unless somebody has it.

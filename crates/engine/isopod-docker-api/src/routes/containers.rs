@@ -99,19 +99,17 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
     }
     let name = call.query.text("name");
     let platform = call.query.text("platform");
-    let is_scheduled = body.config.labels.contains_key(SCHEDULE_LABEL);
     let memo = Sent::of(&body).to_memo();
     let (mut request, mut warnings) = request::request(body, name, platform, call.version)?;
     call.concerns(request.name.as_deref().unwrap_or_default());
     if let Some(scope) = call.scope() {
         scope.confine_container(&call.api.engine, &mut request).await?;
     }
+    let labels = request.config.labels.clone();
     let options = isopod_engine::CreateOptions { memo, ..Default::default() };
     let made = call.api.engine.creator.create(request, options).await?;
     crate::proxy::notice(&call.api, &made.id).await;
-    if is_scheduled {
-        call.api.jobs.wake();
-    }
+    call.api.jobs.notice(&labels);
     warnings.splice(..0, made.warnings);
     Reply::json(StatusCode::CREATED, &wire::ContainerCreateResponse { id: made.id, warnings })
 }
@@ -232,9 +230,16 @@ pub(crate) async fn remove(call: Call) -> ApiResult<Reply> {
         force: call.query.switch("force"),
         volumes: call.query.switch("v"),
     };
-    let backlog = crate::log_archive::before_removal(&call.api, &call.name).await;
+    // The removal reports a container that does not exist.
+    let container = call.api.engine.inspector.container(&call.name, false).await.ok();
+    let backlog = match &container {
+        Some(container) => crate::log_archive::before_removal(&call.api, container).await,
+        None => None,
+    };
     call.api.engine.containers.remove_container(&call.name, options).await?;
-    call.api.jobs.notice_removal();
+    if let Some(container) = container {
+        call.api.jobs.notice(&container.config.labels);
+    }
     if let Some(backlog) = backlog {
         crate::log_archive::after_removal(backlog).await;
     }
