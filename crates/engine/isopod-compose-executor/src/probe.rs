@@ -77,12 +77,10 @@ pub async fn route_fault(client: &Client, container: &ContainerInspect) -> Resul
 /// Finds a port that other services reach in the old container, and cannot in the new one.
 fn port_fault(old: &ContainerInspect, new: &ContainerInspect) -> Option<String> {
     let read = |container: &ContainerInspect| {
-        let table = |name: &str| format!("/proc/{}/net/{name}", container.state.pid);
-        // A host without IPv6 has no second table, and a process that has ended has neither. A table
-        // that cannot be read counts as empty: the old container then has no port to compare, and
-        // the new one misses its declared ports, so the caller tries again.
-        let tables = ["tcp", "tcp6"].map(|name| std::fs::read_to_string(table(name)).ok());
-        Listeners::parse(&String::from_iter(tables.into_iter().flatten()))
+        // A process that has ended has no tables. They then count as empty: the old container has no
+        // port to compare, and the new one misses its declared ports, so the caller tries again.
+        let pid = u32::try_from(container.state.pid).unwrap_or_default();
+        Listeners::parse(&isopod_diagnosis::tcp_tables(pid).unwrap_or_default())
     };
     let is_declared = |port: u16| new.config.exposed_ports.contains_key(&format!("{port}/tcp"));
     read(new).fault(&read(old), is_declared)

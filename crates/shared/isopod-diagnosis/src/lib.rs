@@ -19,6 +19,7 @@ mod sockets;
 mod startup;
 mod storage;
 mod symptoms;
+mod tcp_tables;
 
 pub use {
     excerpt::{EXCERPT_SOURCE_LINES, Excerpt},
@@ -37,4 +38,5 @@ pub use {
         Refusal, format_error, is_site_failure, may_refuse_host, refused_on_loopback, refused_peer,
         refuses_host, unknown_host,
     },
+    tcp_tables::tcp_tables,
 };

@@ -12,7 +12,7 @@ use isopod_base::id::FULL_LENGTH;
 use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 
-use crate::{Listeners, Usage};
+use crate::{Listeners, Usage, tcp_tables};
 
 /// The number of log lines that are read and shown.
 pub const LOG_LINES: usize = 10;
@@ -148,12 +148,6 @@ fn measure_mounts<'a>(
 pub fn listens_only_locally(pid: u32) -> std::io::Result<bool> {
     let unix_table = fs::read(format!("/proc/{pid}/net/unix"))?;
     Ok(crate::sockets::are_only_local(&tcp_tables(pid)?, &String::from_utf8_lossy(&unix_table)))
-}
-
-fn tcp_tables(pid: u32) -> std::io::Result<String> {
-    let table = |name: &str| fs::read_to_string(format!("/proc/{pid}/net/{name}"));
-    // A kernel without IPv6 has no `tcp6`.
-    table("tcp").map(|v4| v4 + &table("tcp6").unwrap_or_default())
 }
 
 /// Returns whether a path of this machine is a directory without files. One that cannot be read in
