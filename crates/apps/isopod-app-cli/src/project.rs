@@ -207,6 +207,9 @@ async fn avoid_others(
     project: &Project,
     mut new: DataPaths,
 ) -> Result<DataPaths> {
+    if new.is_empty() {
+        return Ok(new);
+    }
     let mut others = session.client.apps().list_readable().await?.records;
     others.retain(|other| other.name != project.name);
     let taken =

@@ -39,7 +39,7 @@ pub(crate) async fn health(
     let is_wanted = |name: &str| covers(role, name) && only.is_none_or(|only| only == name);
     let mut all = Vec::new();
     if search.scope.cluster != Some(true) {
-        all = isopod_status::engine_health(search.engine, &is_wanted).await?;
+        all = isopod_status::engine_health(search.engine, &is_wanted, only).await?;
         for health in &mut all {
             conceal_paths(search.engine, data_root, health).await;
         }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::engine::in_time;
 use crate::proxy::SiteFault;
-use crate::sites::Sites;
+use crate::sites::{Routes, Sites};
 use crate::status::{Fault, Report, State, count};
 use crate::{applications, sites};
 
@@ -38,11 +38,13 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    /// Examines the containers of `all` that belong to a wanted project, or to none.
+    /// Examines the containers of `all` that belong to a wanted project, or to none. If `only` one
+    /// project is wanted, the engine is asked about no other.
     pub(crate) async fn gather(
         client: &Client,
         mut all: Vec<Value>,
         is_wanted: &dyn Fn(&str) -> bool,
+        only: Option<&str>,
     ) -> Self {
         all.retain(|container| label(container, TRIAL_LABEL).is_none());
         all.retain(|container| label(container, labels::PROJECT).is_none_or(is_wanted));
@@ -50,7 +52,7 @@ impl Evidence {
 
         let inspect = async {
             // The containers are worth judging even without the records.
-            let listing = client.apps().list_readable().await;
+            let listing = crate::explain::records(client, only).await;
             let records = listing.as_ref().map_or(&[][..], |it| &it.records);
             evidence.ailments = survey(client, &evidence.all, records).await?;
 
@@ -58,14 +60,16 @@ impl Evidence {
             evidence.applications = listing.records;
             evidence.applications.retain(|application| is_wanted(&application.name));
             evidence.unreadable = listing.unreadable;
-            evidence.jobs = crate::jobs::on_engine(client, None, &evidence.all).await?;
+            evidence.jobs = crate::jobs::on_engine(client, only, &evidence.all).await?;
             Ok(())
         };
         if let Err(error) = in_time(inspect).await {
             evidence.gap = Some(isopod_base::chain(error.as_ref()).to_string());
         }
 
-        evidence.routes = Sites::examine(client, &Vec::from_iter(&evidence.all), true).await.faults;
+        let containers = Vec::from_iter(&evidence.all);
+        let routes = only.map_or(Routes::All, Routes::OfProject);
+        evidence.routes = Sites::examine(client, &containers, routes).await.faults;
         evidence.routes.retain(|it| is_wanted(it.service.split('/').next().unwrap_or_default()));
         evidence
     }

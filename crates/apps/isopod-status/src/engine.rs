@@ -43,7 +43,7 @@ async fn examine(flags: &Parsed, depth: Depth) -> Result<Vec<Report>> {
 
     let all = in_time(async { Ok(isopod_engine_diagnosis::list_all(client).await?) }).await?;
     // A fork is cut off, so its services may well fail, and nobody is to be woken for that.
-    let mut evidence = Evidence::gather(client, all, &|project| !is_fork(project)).await;
+    let mut evidence = Evidence::gather(client, all, &|project| !is_fork(project), None).await;
     evidence.failed_backup = crate::outlook::failed_backup(client, &info);
     let engine = engine(client, &info, evidence.proxy_faults().collect());
 

@@ -239,7 +239,7 @@ async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<
 
     // A record that cannot be read must not hide what the containers show.
     let mut skip = |why: String| report.iter_mut().for_each(|report| report.skip(&why));
-    let listing = records(client, subject).await.unwrap_or_else(|error| {
+    let listing = records(client, subject.project()).await.unwrap_or_else(|error| {
         skip(format!("the records of applications: {error:#}"));
         Listing::default()
     });
@@ -268,9 +268,9 @@ async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<
     Ok(report)
 }
 
-/// Reads the record of the subject's project, or all records.
-async fn records(client: &Client, subject: &Subject) -> Result<Listing> {
-    let Some(name) = subject.project() else { return Ok(client.apps().list_readable().await?) };
+/// Reads the record of one project, or all records.
+pub(crate) async fn records(client: &Client, project: Option<&str>) -> Result<Listing> {
+    let Some(name) = project else { return Ok(client.apps().list_readable().await?) };
 
     let mut listing = Listing::default();
     match client.apps().find(name).await {

@@ -36,6 +36,16 @@ pub(crate) struct Sites {
     pub(crate) faults: Vec<SiteFault>,
 }
 
+/// The routes that the proxy is asked about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Routes<'a> {
+    All,
+    /// Those of a project, even if their containers are gone.
+    OfProject(&'a str),
+    /// Those of the containers that are examined.
+    OfContainers,
+}
+
 /// A route, and the answer to a request for it.
 struct Visit {
     route: ProxyRoute,
@@ -45,18 +55,19 @@ struct Visit {
 
 impl Sites {
     /// Requests the routes of these containers, and asks the proxy what other visitors have got.
-    /// Without `is_whole_site`, the routes of other containers are left out.
     pub(crate) async fn examine(
         client: &Client,
         containers: &[&Value],
-        is_whole_site: bool,
+        routes: Routes<'_>,
     ) -> Self {
         let services =
             BTreeSet::from_iter(containers.iter().map(|container| service_of(container)));
-        let query = ProxyQuery {
-            names: (!is_whole_site).then(|| services.iter().cloned().collect()),
-            health: true,
+        let names = match routes {
+            Routes::All => None,
+            Routes::OfProject(name) => Some(vec![name.to_owned()]),
+            Routes::OfContainers => Some(services.iter().cloned().collect()),
         };
+        let query = ProxyQuery { names, health: true };
 
         let mut visits = Vec::new();
         let ask = async {
@@ -76,8 +87,9 @@ impl Sites {
         };
 
         // A name also selects the routes of a project that a container is called after.
-        faults
-            .retain(|it| is_whole_site || it.service.is_empty() || services.contains(&it.service));
+        if routes == Routes::OfContainers {
+            faults.retain(|it| it.service.is_empty() || services.contains(&it.service));
+        }
         Self { visits, faults }
     }
 }
@@ -203,7 +215,8 @@ pub(crate) async fn explain(
     report: &mut Report,
 ) -> Result<()> {
     let sent_at = Timestamp::now();
-    let Sites { visits, faults } = Sites::examine(client, containers, is_whole_site).await;
+    let routes = if is_whole_site { Routes::All } else { Routes::OfContainers };
+    let Sites { visits, faults } = Sites::examine(client, containers, routes).await;
     for Visit { route, outcome } in &visits {
         match outcome {
             Some(_) => ["a request to each domain", "the visitors' failed requests"]

@@ -67,7 +67,8 @@ pub(crate) async fn read(call: Call) -> ApiResult<Reply> {
     let engine = &call.api.engine;
     application_directory(engine, &call.name)?;
     let archive = Archive::on_engine(&engine.config().data_root, &call.name);
-    let skipped_ids = all_containers(engine).await?.into_iter().map(|it| it.id).collect();
+    let skipped_ids =
+        containers_of(engine, Some(&call.name)).await?.into_iter().map(|it| it.id).collect();
     let since = call.query.time("since")?;
     let until = call.query.time("until")?;
     let query = Query { since, until, skipped_ids, ..Query::default() };
@@ -83,13 +84,11 @@ pub(crate) async fn read(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn update(call: Call) -> ApiResult<Reply> {
     let Api { engine, log_cursors, .. } = &*call.api;
     let name = call.query.get("name");
-    let containers = all_containers(engine).await?;
+    let containers = containers_of(engine, name).await?;
 
     let mut result = Ok(());
     for container in &containers {
-        if name.is_none_or(|name| label(container, PROJECT_LABEL) == name) {
-            result = result.and(store(&call.api, container, false).await.map(drop));
-        }
+        result = result.and(store(&call.api, container, false).await.map(drop));
     }
     if name.is_none() {
         let ids = BTreeSet::from_iter(containers.iter().map(|container| &container.id));
@@ -320,11 +319,12 @@ fn delete_unneeded(data_root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-async fn all_containers(engine: &Engine) -> ApiResult<Vec<ContainerDetails>> {
-    Ok(engine
-        .inspector
-        .containers(ListContainers { all: true, ..ListContainers::default() })
-        .await?)
+/// Returns the containers of one project, or all, whether or not they run.
+async fn containers_of(engine: &Engine, project: Option<&str>) -> ApiResult<Vec<ContainerDetails>> {
+    let filter = project.map(|name| ("label".to_owned(), vec![format!("{PROJECT_LABEL}={name}")]));
+    let options =
+        ListContainers { all: true, filters: filter.into_iter().collect(), ..Default::default() };
+    Ok(engine.inspector.containers(options).await?)
 }
 
 fn label<'a>(container: &'a ContainerDetails, name: &str) -> &'a str {

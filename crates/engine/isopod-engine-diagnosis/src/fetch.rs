@@ -1,8 +1,9 @@
 //! Reads containers and their evidence from the engine, and runs the diagnosis on them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
+use futures_util::{StreamExt, stream};
 use isopod_base::times::Timestamp;
 use isopod_client::api::LogOptions;
 use isopod_client::{Client, ClientError, Endpoint, next_piece};
@@ -28,11 +29,16 @@ const RECENT_S: i128 = 300;
 /// The lines that are compared when requests fail.
 const COMPARED_LINES: usize = 5000;
 const NANOS_PER_S: i128 = 1_000_000_000;
+/// The requests at a time to a local engine. Over SSH, each further connection would be a login.
+const CONCURRENT_REQUESTS: usize = 4;
 const SEARCH_PATH_MAX: usize = 16;
 const TAR_BLOCK_BYTES: usize = 512;
 const ARCHIVE_HEAD_BYTES: usize = 8 * TAR_BLOCK_BYTES;
 /// The checks that need only the engine's description of the containers.
 const STATE_CHECKS: [&str; 4] = ["states", "exit codes", "health checks", "dependencies"];
+
+/// The secrets of the projects that have been examined. Reading them may take a worker process.
+type KnownSecrets = BTreeMap<Option<String>, Secrets>;
 
 /// Examines a subject's containers and the services that they depend on. Returns `None` if no
 /// container matches. `listed` is the result of [`Subject::list_related`].
@@ -63,6 +69,7 @@ async fn examine_each(
     let mut report = Report::default();
     let mut has_strangers = false;
     let mut done = BTreeSet::new();
+    let mut secrets = KnownSecrets::new();
     while let Some(id) = queue.pop_front() {
         let Some(index) = all.iter().position(|container| container.inspect.id == id) else {
             continue;
@@ -70,7 +77,7 @@ async fn examine_each(
         if !done.insert(index) {
             continue;
         }
-        look_into(client, &mut all[index]).await;
+        look_into(client, &mut all[index], &mut secrets).await;
         if !has_strangers && may_concern_strangers(&all[index]) {
             add_strangers(client, all).await?;
             has_strangers = true;
@@ -136,7 +143,7 @@ pub async fn trace(
     let now = Timestamp::now();
     let target = crate::trace::target(entrance, &all);
     if let Some(index) = target {
-        look_into(client, &mut all[index]).await;
+        look_into(client, &mut all[index], &mut KnownSecrets::new()).await;
     }
     let mut report = crate::trace::follow(entrance, &all, now);
     if let Some(index) = target {
@@ -251,9 +258,17 @@ pub(crate) async fn inspect_all(
     client: &Client,
     listed: &[Value],
 ) -> Result<Vec<Container>, ClientError> {
-    let mut all = Vec::new();
+    let is_local = matches!(client.endpoint, Endpoint::Unix(_));
+    let mut requests = Vec::new();
     for entry in listed {
-        let mut inspect = match client.containers().inspect(text(&entry["Id"])).await {
+        requests.push(async move { client.containers().inspect(text(&entry["Id"])).await });
+    }
+    let mut answers =
+        stream::iter(requests).buffered(if is_local { CONCURRENT_REQUESTS } else { 1 });
+
+    let mut all = Vec::new();
+    while let Some(answer) = answers.next().await {
+        let mut inspect = match answer {
             Err(error) if error.is_not_found() => continue,
             other => other?,
         };
@@ -269,8 +284,12 @@ pub(crate) async fn inspect_all(
 
 /// Reads the log and the free space of a container that is examined. A mount of a dead NFS server
 /// takes long, so those of other containers are left alone.
-async fn look_into(client: &Client, container: &mut Container) {
-    container.secrets = Secrets::read(client, container).await;
+async fn look_into(client: &Client, container: &mut Container, known: &mut KnownSecrets) {
+    container.secrets = match known.get(&container.labeled_project) {
+        Some(secrets) => secrets.clone(),
+        None => Secrets::read(client, container).await,
+    };
+    known.insert(container.labeled_project.clone(), container.secrets.clone());
     container.secrets.conceal_in_check(&mut container.inspect);
 
     if let Some(pid) = local_pid(client, &container.inspect) {

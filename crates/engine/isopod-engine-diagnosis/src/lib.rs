@@ -39,7 +39,7 @@ pub use {
     failures::Failures,
     fetch::{examine, examine_behind, trace},
     instance::instance_of,
-    related::list_all,
+    related::{list_all, list_project},
     state::command_advice,
     survey::{Ailment, survey},
     trace::Entrance,

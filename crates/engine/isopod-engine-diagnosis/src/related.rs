@@ -113,6 +113,14 @@ pub async fn list_all(client: &Client) -> Result<Vec<Value>, ClientError> {
     list(client, &json!({})).await
 }
 
+/// Lists the containers that have a project's label, as [`list_all`] does.
+///
+/// # Errors
+/// Fails if the engine does not answer.
+pub async fn list_project(client: &Client, name: &str) -> Result<Vec<Value>, ClientError> {
+    list(client, &with_label(PROJECT_LABEL, name)).await
+}
+
 /// Reports whether a container is no part of any project. One with a domain is, since the proxy names its
 /// route after the project.
 pub(crate) fn is_run_by_hand(has_label: impl Fn(&str) -> bool) -> bool {

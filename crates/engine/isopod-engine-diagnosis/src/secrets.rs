@@ -12,7 +12,7 @@ const DISTINCT_BYTES_MIN: usize = 8;
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
 /// The stored variables of one container's project: the present ones, and those of its kept releases.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Secrets {
     stored: Vec<StoredVariables>,
     /// Whether they could not be read, so that any text of the container may hold one.

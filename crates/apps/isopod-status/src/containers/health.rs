@@ -8,7 +8,7 @@ use isopod_client::api::proxy::{ProxyQuery, ProxyReport};
 use isopod_compose::labels;
 use isopod_compose_executor::Labeled;
 use isopod_docker_types::ContainerSummary;
-use isopod_engine_diagnosis::{Subject, examine, list_all, name_of};
+use isopod_engine_diagnosis::{Subject, examine, list_all, list_project, name_of};
 use serde_json::Value;
 
 use super::{Evidence, is_running, label, left_behind, outage_of};
@@ -16,12 +16,19 @@ use crate::engine::in_time;
 use crate::health::{Facts, UNREADABLE, finding};
 use crate::{applications, proxy};
 
-/// Judges the wanted projects of an engine, also those that are down.
-pub async fn health(client: &Client, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<AppHealth>> {
-    let all = containers_of(client, is_wanted).await?;
-    let evidence = Evidence::gather(client, all, is_wanted).await;
+/// Judges the wanted projects of an engine, also those that are down. `only` narrows them to one.
+pub async fn health(
+    client: &Client,
+    is_wanted: &dyn Fn(&str) -> bool,
+    only: Option<&str>,
+) -> Result<Vec<AppHealth>> {
+    let is_wanted = &|name: &str| is_wanted(name) && only.is_none_or(|only| only == name);
+    let mut all = containers_of(client, only).await?;
+    all.retain(|container| label(container, labels::PROJECT).is_some_and(is_wanted));
+    let evidence = Evidence::gather(client, all, is_wanted, only).await;
     // The evidence has the fault of a proxy that cannot be asked.
-    let routes = proxy::report(client, &ProxyQuery { names: None, health: true }).await;
+    let query = ProxyQuery { names: only.map(|name| vec![name.to_owned()]), health: true };
+    let routes = proxy::report(client, &query).await;
 
     let mut projects = evidence.members_by_project();
     for record in &evidence.applications {
@@ -38,14 +45,21 @@ pub async fn health(client: &Client, is_wanted: &dyn Fn(&str) -> bool) -> Result
 
 /// Explains the problems of a project's containers, and looks at no others.
 pub async fn findings(client: &Client, name: &str) -> Result<Vec<Finding>> {
-    let own = containers_of(client, &|project| project == name).await?;
+    let own = containers_of(client, Some(name)).await?;
     let report = examine(client, &Subject::Compose(name.to_owned(), None), &own).await?;
     Ok(report.into_iter().flat_map(|it| it.problems).map(finding).collect())
 }
 
-async fn containers_of(client: &Client, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<Value>> {
-    let mut all = in_time(async { Ok(list_all(client).await?) }).await?;
-    all.retain(|container| label(container, labels::PROJECT).is_some_and(is_wanted));
+/// Lists the containers of one project, or of all projects.
+async fn containers_of(client: &Client, project: Option<&str>) -> Result<Vec<Value>> {
+    let list = async {
+        Ok(match project {
+            Some(name) => list_project(client, name).await?,
+            None => list_all(client).await?,
+        })
+    };
+    let mut all = in_time(list).await?;
+    all.retain(|container| label(container, labels::PROJECT).is_some());
     Ok(all)
 }
 

@@ -10,7 +10,7 @@ mod crontab;
 
 pub use crontab::with_sunday_as_zero;
 
-use chrono::{DateTime, Datelike, Timelike};
+use chrono::{DateTime, Datelike, Offset, Timelike};
 use chrono_tz::Tz;
 use isopod_kube_schema::{Calendar, Schedule, ScheduleError};
 
@@ -94,6 +94,20 @@ fn search(calendar: &Calendar, zone: Tz, start: i64, direction: i64, span: i64) 
             return Some(time);
         }
 
+        // A day that the calendar does not name is left in one step, unless the clocks change in it.
+        let minute_of_day = i64::from(local.hour() * 60 + local.minute());
+        let to_adjacent_day =
+            if direction > 0 { 24 * 60 - minute_of_day } else { minute_of_day + 1 };
+        let adjacent_day = time + direction * 60 * to_adjacent_day;
+        let keeps_offset = |other: i64| {
+            let other = DateTime::from_timestamp(other, 0).map(|it| it.with_timezone(&zone));
+            other.is_some_and(|it| it.offset().fix() == local.offset().fix())
+        };
+        if !is_day && keeps_offset(adjacent_day) {
+            time = adjacent_day;
+            continue;
+        }
+
         // An hour that the calendar does not name is left in one step.
         let to_adjacent_hour = if direction > 0 { 60 - local.minute() } else { local.minute() + 1 };
         let minutes = if is_hour { 1 } else { to_adjacent_hour };
@@ -107,6 +121,27 @@ mod tests {
     use isopod_kube_schema::{format_time, parse_time};
 
     use super::*;
+
+    #[test]
+    fn leaping_over_days_finds_what_a_walk_over_minutes_does() {
+        // The clocks change at midnight in Havana and Beirut, and by half an hour on Lord Howe.
+        let zones = [Tz::America__Havana, Tz::Asia__Beirut, Tz::Australia__Lord_Howe];
+        let first = parse_time("2026-03-01T00:00:00Z").unwrap().0;
+        for (zone, text) in
+            zones.into_iter().flat_map(|it| [(it, "0 0 * * 1"), (it, "59 23 * * 6")])
+        {
+            let Ok(Schedule::Calendar(calendar)) = text.parse() else { panic!("{text}") };
+            let is_named = |time: &i64| search(&calendar, zone, *time, 1, 0).is_some();
+            let runs = Vec::from_iter((first..first + 45 * 86_400).step_by(60).filter(is_named));
+
+            assert!(runs.len() > 5, "{text} in {zone}");
+            for pair in runs.windows(2) {
+                let next = search(&calendar, zone, pair[0] + 60, 1, SEARCH_S);
+                let last = search(&calendar, zone, pair[1] - 60, -1, SEARCH_S);
+                assert_eq!([last, next], [Some(pair[0]), Some(pair[1])], "{text} in {zone}");
+            }
+        }
+    }
 
     #[test]
     fn finds_the_last_and_the_next_time() {

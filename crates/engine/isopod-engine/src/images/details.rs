@@ -50,11 +50,9 @@ impl ImageService {
         let wanted = parse_platform(platform)?;
         let store = Images::clone(self.store());
         let name = name.to_owned();
-        let uses = self.image_uses();
         blocking(move || {
             let image = find_for(&store, &name, wanted.as_ref())?;
-            let mut summary = summarize(&image, &store.forms(&image)?);
-            summary.containers = Some(uses.get(&summary.id).map_or(0, Vec::len));
+            let summary = summarize(&image, &store.forms(&image)?);
             let config = &image.config;
             let target = &image.target;
             Ok(ImageDetails {

@@ -7,6 +7,7 @@ x-box: &box {image: demo, restart: always, stop_signal: SIGKILL, healthcheck: {t
 services:
   web: {<<: *box, command: httpd -f -h /etc, x-isopod: {domain: "$NAME.localhost", port: 80}}
   db: {<<: *box, command: sleep 9999, volumes: ["data:/data"]}
+  report: {image: demo, command: "true", x-isopod: {schedule: "@yearly"}}
 volumes: {data: {}}
 YAML
 export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD=secret
@@ -41,6 +42,18 @@ for name in app2 app3 app4; do up $name; done
 isopod proxy ls
 await is "$explain_alone" count "$REQUESTS" isopod explain app1
 is 0 count "$PLANS" up app1
+
+# A turn of the scheduler takes an application's lock, and empties its file.
+other_lock=$(find /run/isopod -name app2.lock)
+leaves_others_alone() {
+    touch --date @0 "$other_lock"
+    isopod jobs ls -p app1
+    isopod run --rm demo true
+    curl --silent --fail --unix-socket /run/isopod.sock 'http://site/v1/health?application=app1' | grep '"healthy"'
+    is 0 stat --format %Y "$other_lock"
+}
+# Each project has a turn every minute.
+leaves_others_alone || leaves_others_alone
 
 # Each further application is asked for its own containers, before and after its data is read.
 adds_two_lists_each() { [ "$(count "$LISTS" isopod backup)" -le "$((lists_alone + 3 * 2))" ]; }
