@@ -223,6 +223,11 @@ fn a_backup_names_the_data_outside_volumes_and_stays_complete() {
 }
 
 #[test]
+fn a_backup_reads_only_the_new_layers_of_images() {
+    run("backup-images");
+}
+
+#[test]
 fn the_dashboard_reads_only_a_kubeconfig_that_is_named() {
     run("dashboard-kubeconfig");
 }

@@ -14,27 +14,21 @@ use crate::manifest::Image;
 
 /// More layers than an image can have.
 const ALL_LAYERS: usize = 1000;
-/// The engine's limit for a manifest.
-const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
+/// An archive without its layers is held in memory up to this size. A larger one has other platforms'
+/// layers or an artifact, and is saved in one piece.
+const SKELETON_BYTES_MAX: u64 = 16 << 20;
 
 type Archive = Reader<Box<dyn Read + Send>>;
 
-/// An image in the archive's `manifest.json`.
+/// An OCI index or manifest.
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct DockerImage {
-    /// The paths of its layers, from the lowest.
-    layers: Option<Vec<String>>,
-}
-
-/// An OCI manifest.
-#[derive(Deserialize)]
-struct Manifest {
-    layers: Vec<Layer>,
+struct Document {
+    manifests: Option<Vec<Blob>>,
+    layers: Option<Vec<Blob>>,
 }
 
 #[derive(Clone, Deserialize)]
-struct Layer {
+struct Blob {
     digest: Digest,
     size: u64,
 }
@@ -49,46 +43,54 @@ struct LayerReader {
 /// Returns the sections of an image's archive.
 pub(super) fn sections(engine: &Engine, image: &Image) -> io::Result<Vec<Section>> {
     let names = if image.names.is_empty() { vec![image.id.clone()] } else { image.names.clone() };
-    let layers = list_layers(engine.save_image(&names, ALL_LAYERS)?)?;
+    let source = |omitted_layers: usize| -> Opener {
+        let (engine, names) = (engine.clone(), names.clone());
+        Box::new(move || engine.save_image(&names, omitted_layers))
+    };
 
-    let mut sections = Vec::new();
-    let mut listed = BTreeSet::new();
-    for (position, layer) in layers.iter().enumerate() {
-        if listed.insert(&layer.digest) {
-            let (engine, names) = (engine.clone(), names.clone());
-            sections.push(layer.section(Box::new(move || engine.save_image(&names, position)))?);
-        }
+    let mut skeleton = Vec::new();
+    source(ALL_LAYERS)()?.take(SKELETON_BYTES_MAX).read_to_end(&mut skeleton)?;
+    if skeleton.len() as u64 == SKELETON_BYTES_MAX {
+        return Ok(vec![Section::Stream(source(0))]);
     }
 
-    let engine = engine.clone();
-    sections.push(Section::Stream(Box::new(move || engine.save_image(&names, layers.len()))));
+    // These very bytes are saved, so the archive is whole even if a push changes the image's form meanwhile.
+    let mut sections = Vec::new();
+    for (position, layer) in missing_layers(&skeleton)? {
+        sections.push(layer.section(source(position))?);
+    }
+    sections.push(Section::Stream(Box::new(|| Ok(Box::new(io::Cursor::new(skeleton))))));
     Ok(sections)
 }
 
-/// Returns the layers of the image in an archive, from the lowest. An artifact has none.
-fn list_layers(archive: Box<dyn Read + Send>) -> io::Result<Vec<Layer>> {
+/// Returns the layers that an archive's manifests name and that it lacks, each with its position in its image.
+fn missing_layers(archive: &[u8]) -> io::Result<Vec<(usize, Blob)>> {
     let mut archive = Reader::new(archive, &Limits::default());
-    let mut described = BTreeMap::new();
-    let mut images: Vec<DockerImage> = Vec::new();
+    let mut files = BTreeMap::new();
     while let Some(entry) = archive.next_entry().map_err(io::Error::other)? {
-        if entry.size > DOCUMENT_BYTES_MAX {
-            continue;
-        }
-        let content = read_content(&mut archive)?;
-        if entry.path == b"manifest.json" {
-            images = serde_json::from_slice(&content)?;
-        } else if let Ok(Manifest { layers }) = serde_json::from_slice(&content) {
-            described.extend(layers.into_iter().map(|layer| (layer.path(), layer)));
-        }
+        files.insert(entry.path, read_content(&mut archive)?);
     }
 
-    // In any other case the whole archive is one section.
-    let [DockerImage { layers: Some(paths) }] = images.as_slice() else { return Ok(Vec::new()) };
-    let layers: Option<Vec<Layer>> = paths.iter().map(|it| described.get(it).cloned()).collect();
-    Ok(layers.unwrap_or_default())
+    let mut seen = BTreeSet::new();
+    let mut missing = Vec::new();
+    let mut pending = vec!["index.json".to_owned()];
+    while let Some(path) = pending.pop() {
+        // An index may list platforms that were not pulled.
+        let Some(content) = files.get(path.as_bytes()) else { continue };
+        let Document { manifests, layers } = serde_json::from_slice(content)?;
+        let manifests = manifests.into_iter().flatten().map(|manifest| manifest.path());
+        pending.extend(manifests.filter(|path| seen.insert(path.clone())));
+
+        for (position, layer) in layers.into_iter().flatten().enumerate() {
+            if !files.contains_key(layer.path().as_bytes()) && seen.insert(layer.path()) {
+                missing.push((position, layer));
+            }
+        }
+    }
+    Ok(missing)
 }
 
-fn read_content(archive: &mut Archive) -> io::Result<Vec<u8>> {
+fn read_content(archive: &mut Reader<&[u8]>) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     loop {
         match archive.data().map_err(io::Error::other)? {
@@ -98,7 +100,7 @@ fn read_content(archive: &mut Archive) -> io::Result<Vec<u8>> {
     }
 }
 
-impl Layer {
+impl Blob {
     fn path(&self) -> String {
         format!("blobs/{}/{}", self.digest.algorithm().name(), self.digest.hex())
     }
@@ -149,26 +151,33 @@ impl Read for LayerReader {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
-    fn archive(files: &[(&str, &[u8])]) -> io::Result<Box<dyn Read + Send>> {
+    fn archive(files: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {
         let mut writer = Writer::new(Vec::new());
         for (path, content) in files {
             writer.file(path, 7, content)?;
         }
-        Ok(Box::new(io::Cursor::new(writer.finish()?)))
+        writer.finish()
     }
 
-    fn layer(content: &[u8]) -> Layer {
-        Layer { digest: Digest::sha256(content), size: content.len() as u64 }
+    fn blob(content: &[u8]) -> Blob {
+        Blob { digest: Digest::sha256(content), size: content.len() as u64 }
+    }
+
+    /// Returns an index or a manifest that names these contents.
+    fn document(field: &str, contents: &[&str]) -> String {
+        let describe = |it: &&str| json!({"digest": blob(it.as_bytes()).digest, "size": it.len()});
+        json!({field: Value::from_iter(contents.iter().map(describe))}).to_string()
     }
 
     /// Returns the bytes of a layer's section, where the engine has `stored` under its name.
-    fn section_of(layer: &Layer, stored: &[u8]) -> io::Result<Vec<u8>> {
+    fn section_of(layer: &Blob, stored: &[u8]) -> io::Result<Vec<u8>> {
         let source = archive(&[("other", b"x"), (&layer.path(), stored)])?;
-        let Section::Shared { mut head, body, .. } = layer.section(Box::new(|| Ok(source)))? else {
+        let source: Opener = Box::new(|| Ok(Box::new(io::Cursor::new(source))));
+        let Section::Shared { mut head, body, .. } = layer.section(source)? else {
             panic!("a layer is shared");
         };
         body()?.read_to_end(&mut head)?;
@@ -176,24 +185,29 @@ mod tests {
     }
 
     #[test]
-    fn layers_are_listed_in_the_order_of_dockers_manifest() -> io::Result<()> {
-        let layers = [layer(b"base"), layer(b"application")];
-        let described = layers.iter().rev().map(|it| json!({"digest": it.digest, "size": it.size}));
-        let oci = json!({"layers": Vec::from_iter(described)}).to_string();
-        let docker = json!([{"Layers": layers.each_ref().map(Layer::path)}]).to_string();
-        let docker = ("manifest.json", docker.as_bytes());
+    fn the_missing_layers_of_every_form_are_listed_once() -> io::Result<()> {
+        let plain = document("layers", &["base", "application", "base"]);
+        let compressed = document("layers", &["gzip", "x"]);
+        // An artifact's content may look like a manifest.
+        let content = document("layers", &["not a layer"]);
+        let artifact = document("layers", &[&content]);
+        let index = document("manifests", &[&plain, &compressed, &plain, &artifact, "not pulled"]);
 
-        let listed = list_layers(archive(&[("a", b"\x1f\x8b"), ("b", oci.as_bytes()), docker])?)?;
-        assert_eq!(Vec::from_iter(listed.iter().map(|it| it.size)), [4, 11]);
-        assert!(list_layers(archive(&[docker])?)?.is_empty());
-        assert!(list_layers(archive(&[("b", oci.as_bytes())])?)?.is_empty());
+        let blobs =
+            [plain, compressed, content, artifact].map(|it| (blob(it.as_bytes()).path(), it));
+        let mut files = Vec::from_iter(blobs.iter().map(|(path, it)| (&**path, it.as_bytes())));
+        files.push(("index.json", index.as_bytes()));
+
+        let missing = missing_layers(&archive(&files)?)?;
+        let missing = Vec::from_iter(missing.iter().map(|(position, it)| (*position, it.size)));
+        assert_eq!(missing, [(0, 4), (1, 1), (0, 4), (1, 11)]);
         Ok(())
     }
 
     #[test]
     fn a_section_is_an_entry_of_an_archive() -> io::Result<()> {
         for content in [&b""[..], b"short", &[1; BLOCK], &[2; 300_001]] {
-            let layer = layer(content);
+            let layer = blob(content);
             let mut expected = Writer::new(Vec::new());
             expected.file(&layer.path(), 0, content)?;
             assert_eq!(section_of(&layer, content)?, expected.into_inner());
@@ -203,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_damaged_layer_is_not_saved() {
-        let error = section_of(&layer(b"sound"), b"sOund").expect_err("another digest");
+        let error = section_of(&blob(b"sound"), b"sOund").expect_err("another digest");
         assert!(error.to_string().ends_with("is damaged"), "{error}");
     }
 }

@@ -38,11 +38,17 @@ impl Job<'_> {
 
     /// Adds an image under those of its names that it still has. Returns why it cannot be read.
     fn store_image(&self, writer: &mut Writer<'_>, image: &mut Image) -> Result<Option<String>> {
+        let mut has_failed = false;
         loop {
             let engine = self.engine.clone();
             let wanted = image.clone();
             let content = Content::Immutable(Box::new(move || sections(&engine, &wanted)));
             let failure = why_unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))?;
+
+            // A push replaces an image's layers by compressed ones, perhaps just now.
+            if failure.is_some() && !std::mem::replace(&mut has_failed, true) {
+                continue;
+            }
 
             // The engine writes the archive by the names, so it may hold another image.
             let mut names = Vec::new();
