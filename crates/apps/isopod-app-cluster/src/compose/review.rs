@@ -12,12 +12,13 @@ use isopod_app_service::{
     prevailing_source_id, pulled_images,
 };
 use isopod_client::api::apps::Source;
-use isopod_compose_executor::{exposure, load_source};
+use isopod_compose_executor::{exposure, load_source, routes};
 use isopod_kube_client::{Client, Object, Query};
 use isopod_kube_workload::object_name;
 use isopod_transaction::review::{self, Mount, Present, Proposal};
 
 use super::data::{self, Mounts};
+use super::release::domains_by_project;
 use super::remains::Remains;
 use super::volumes::Deployed;
 use super::{History, Loaded, UpRequest, history, warn};
@@ -64,6 +65,8 @@ impl Review {
             commit,
             ancestors: lineage.ancestors,
             pulled_images: pulled_images(project),
+            // The conversion reports a mistake in them. Without domains, the review only asks more.
+            domains: routes::domains(project).unwrap_or_default(),
             // A push names its application, and the folder is named after that.
             is_named_by_folder: !matches!(request.provenance, Provenance::Sent(..))
                 && is_named_by_folder(source),
@@ -169,6 +172,13 @@ async fn neighbours(connection: &Connection, engine: &Engine) -> Result<Vec<Appl
         Err(error) if is_forbidden(&error) => return Ok(Vec::new()),
         all => Vec::from_iter(all?.into_iter().flatten()),
     };
+
+    // A cluster's record lacks the domains, by which two sites from one template differ.
+    let mut domains = domains_by_project(&connection.client).await?;
+    for record in &mut records {
+        record.inventory.domains = domains.remove(&record.name).unwrap_or_default();
+    }
+
     if connection.node.is_some() && engine.is_there() {
         records.extend(engine.client.apps().list_readable().await?.records);
     }

@@ -29,3 +29,14 @@ is production isopod run --rm code cat /page
 IMAGE=staging up --build -p staging
 # Running the image is no claim to its name.
 up --no-build -p admin
+
+# Two sites from one template are told apart by their domains.
+site() {
+    mkdir "$HOME/$1" && cd "$HOME/$1" || return
+    echo "services: {site: {image: demo, stop_signal: SIGKILL, command: httpd -f -h /etc,
+        x-isopod: {domain: $1.localhost, port: 80}}}" >compose.yaml
+}
+site alpha
+up
+site beta
+up --dry-run

@@ -1,6 +1,6 @@
 //! The rule that a domain belongs to the first project that claims it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use isopod_kube_addons::HttpRoute;
@@ -49,6 +49,20 @@ pub(in crate::compose) async fn check(
     let existing = list_all(client).await?;
     let routes = http_routes(client).await?;
     wanted.iter().try_for_each(|ingress| ensure_free(project, ingress, &existing, &routes))
+}
+
+/// Returns the hosts of each project's Ingresses.
+pub(in crate::compose) async fn by_project(
+    client: &Client,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let mut all = BTreeMap::<String, BTreeSet<String>>::new();
+    for ingress in list_all(client).await? {
+        if let Some(project) = ingress.label(PROJECT_LABEL) {
+            let hosts = ingress.spec.rules.iter().map(|rule| rule.host.clone());
+            all.entry(project.to_owned()).or_default().extend(hosts.filter(|it| !it.is_empty()));
+        }
+    }
+    Ok(all)
 }
 
 /// Returns the hosts that a release adds to the project's Ingresses.
