@@ -20,6 +20,12 @@ fn main() -> ExitCode {
     isopod_sys::nss::use_built_in_services();
     isopod_command::version::set(env!("ISOPOD_VERSION"), env!("ISOPOD_COMMIT"));
 
+    // The set-up below lies all over the file, and its page faults would delay each container.
+    let mut arguments: Vec<OsString> = std::env::args_os().collect();
+    if parts::starts_container(&arguments) {
+        return dispatch(arguments);
+    }
+
     // Compose's scheduled jobs use the cron parser of Kubernetes' CronJobs.
     #[cfg(any(feature = "engine", feature = "cluster"))]
     isopod_compose::jobs::set_cron(|expression, zone, since_s, now_s| {
@@ -31,8 +37,6 @@ fn main() -> ExitCode {
 
     #[cfg(feature = "engine")]
     parts::probes().connect();
-
-    let mut arguments: Vec<OsString> = std::env::args_os().collect();
 
     // A command line that names a server runs there. Under another program's name, such as
     // `kubectl`, the flags are that program's, so nothing is forwarded.
@@ -48,7 +52,10 @@ fn main() -> ExitCode {
     if !isopod_cli::enter_account(&arguments) {
         return ExitCode::FAILURE;
     }
+    dispatch(arguments)
+}
 
+fn dispatch(mut arguments: Vec<OsString>) -> ExitCode {
     let code = match isopod_command::find_part(PARTS, &mut arguments) {
         Some(part) => (part.main)(arguments),
         None => run_command(arguments),

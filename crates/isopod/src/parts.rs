@@ -1,5 +1,8 @@
 //! The table of parts. It feeds dispatch, `--help`, completion and the man pages.
 
+use std::ffi::OsString;
+use std::path::Path;
+
 use isopod_command::Part;
 
 /// Gives `Some` of an area's function if the area's cargo feature is enabled.
@@ -186,10 +189,18 @@ pub(crate) const PARTS: &[Part] = &[
 ];
 
 /// Returns whether isopod was started under the name of one of its links, such as `kubectl`.
-#[cfg(feature = "operations")]
-pub(crate) fn is_link(arguments: &[std::ffi::OsString]) -> bool {
-    let name = arguments.first().and_then(|program| std::path::Path::new(program).file_name());
-    PARTS.iter().flat_map(|part| part.links).any(|link| name == Some(link.as_ref()))
+pub(crate) fn is_link(arguments: &[OsString]) -> bool {
+    PARTS.iter().flat_map(|part| part.links).any(|link| is_named(arguments, link))
+}
+
+/// Returns whether the command line is that of the runtime or of a container's supervisor.
+pub(crate) fn starts_container(arguments: &[OsString]) -> bool {
+    let names_part = arguments.get(1).is_some_and(|word| word == "runtime" || word == "supervisor");
+    is_named(arguments, "isopod-runtime") || names_part && !is_link(arguments)
+}
+
+fn is_named(arguments: &[OsString], name: &str) -> bool {
+    arguments.first().and_then(|program| Path::new(program).file_name()) == Some(name.as_ref())
 }
 
 #[cfg(feature = "cluster")]
@@ -198,7 +209,7 @@ const CONCEAL: isopod_kubectl::Conceal =
 
 /// Runs a process of a project's release or move. A move takes the site's backups and alerts along.
 #[cfg(feature = "cluster")]
-fn kube_project(arguments: Vec<std::ffi::OsString>) -> i32 {
+fn kube_project(arguments: Vec<OsString>) -> i32 {
     #[cfg(feature = "operations")]
     isopod_site::serve_moves();
     isopod_kube_cli::command_main(arguments)
@@ -206,7 +217,7 @@ fn kube_project(arguments: Vec<std::ffi::OsString>) -> i32 {
 
 /// Runs `backup` or `restore`, with the site's credentials for the storage if it has any.
 #[cfg(feature = "operations")]
-fn backup(arguments: Vec<std::ffi::OsString>) -> i32 {
+fn backup(arguments: Vec<OsString>) -> i32 {
     isopod_site::adopt_credentials(&arguments);
     isopod_backup::main(arguments)
 }
@@ -224,7 +235,7 @@ pub(crate) fn probes() -> isopod_status::Probes {
 
 /// Runs the engine. The registry runs inside its process, because it shares the engine's store.
 #[cfg(feature = "engine")]
-fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
+fn engine(arguments: Vec<OsString>) -> i32 {
     use isopod_docker_api::{Additions, Extension};
 
     #[cfg(feature = "operations")]
@@ -263,7 +274,7 @@ const SWARM: Option<isopod_docker_api::Delegate> = None;
 
 /// Executes `isobox`, a separate binary, from isopod's own directory or else from `PATH`.
 #[cfg(feature = "toolbox")]
-fn toolbox(arguments: Vec<std::ffi::OsString>) -> i32 {
+fn toolbox(arguments: Vec<OsString>) -> i32 {
     use std::io::Write;
     use std::os::unix::process::CommandExt;
     use std::process::Command;
