@@ -221,8 +221,7 @@ pub(super) async fn note_action(
 
 /// Reports whether the engine keeps records, and so has a site. dockerd and a limited socket do not.
 pub(super) async fn has_records(session: &Session) -> Result<bool> {
-    // No application has an empty name, so no record is read.
-    if !matches!(session.client.apps().find("").await?, Lookup::Unsupported) {
+    if isopod_app_service::keeps_records(&session.client).await? {
         return Ok(true);
     }
     // isopod 0.1 answers as dockerd does, and would get a deployment without a record.

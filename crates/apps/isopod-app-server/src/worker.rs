@@ -22,7 +22,6 @@ use isopod_app_cluster::timeline;
 use isopod_app_service::Requester;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::Lookup;
 use isopod_command::output::{ago, sanitize};
 use isopod_compose::jobs::Run;
 use isopod_compose_executor::Reporter;
@@ -247,7 +246,7 @@ impl Worker {
     async fn without_record(&self, request: &Request) -> Result<()> {
         let engine = Directories::engine();
         ensure!(
-            matches!(engine.apps().find("").await?, Lookup::Unsupported),
+            !isopod_app_service::keeps_records(&engine).await?,
             "this engine's isopod is too old, since it lacks the API: restart it after the upgrade"
         );
         let plan = changes::without_record(&engine, request, self).await?;

@@ -37,10 +37,19 @@ pub async fn claimed_images(
 /// It does so, or does not answer.
 pub async fn check_images(engine: &Client, check: &ImageCheck) -> Result<(), ClientError> {
     // dockerd keeps no records, and so knows no applications.
-    if matches!(engine.apps().find("").await?, Lookup::Unsupported) {
+    if !keeps_records(engine).await? {
         return Ok(());
     }
     engine.post("/isopod/images/check", check).await
+}
+
+/// Reports whether an engine keeps records of applications. dockerd and a limited socket do not.
+///
+/// # Errors
+/// It does not answer.
+pub async fn keeps_records(engine: &Client) -> Result<bool, ClientError> {
+    // No application has this name, so no record is read. An empty name would ask for all.
+    Ok(!matches!(engine.apps().find(".").await?, Lookup::Unsupported))
 }
 
 /// Returns the images of a project that it does not build.

@@ -55,7 +55,7 @@ pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_r
 pub use error::Error;
 pub use faults::faults;
 pub use finish::{finish, recover};
-pub use images::{can_keep_image, check_images, claimed_images, pulled_images};
+pub use images::{can_keep_image, check_images, claimed_images, keeps_records, pulled_images};
 pub use inputs::{compare_inputs, consent, is_named_by_folder, prevailing_source_id};
 pub use mounts::{
     check_mounts, data_in_layer, foreign_writers, idle_mounts, is_data_path, new_sources,

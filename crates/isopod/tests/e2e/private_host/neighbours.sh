@@ -34,9 +34,10 @@ up --no-build -p admin
 site() {
     mkdir "$HOME/$1" && cd "$HOME/$1" || return
     echo "services: {site: {image: demo, stop_signal: SIGKILL, command: httpd -f -h /etc,
-        x-isopod: {domain: $1.localhost, port: 80}}}" >compose.yaml
+        x-isopod: {domain: $1.localhost, port: 80}},
+        worker: {image: demo, stop_signal: SIGKILL, command: sleep 9999}}" >compose.yaml
 }
 site alpha
 up
 site beta
-up --dry-run
+up
