@@ -29,6 +29,12 @@ pub fn share_arenas(count: u8) -> io::Result<()> {
     set(libc::M_ARENA_MAX, count.into())
 }
 
+/// Has each small piece merged with its neighbours when it is freed. By default such pieces pile up, and
+/// the next large allocation merges them all at once: tens of milliseconds after a million.
+pub fn merge_at_once() -> io::Result<()> {
+    set(libc::M_MXFAST, 0)
+}
+
 /// Lets threads keep freed pieces of up to `bytes` only. By default each keeps seven of each of 64
 /// sizes, a quarter of a megabyte all over the heap, and takes hours to meet the rare sizes: a
 /// program with many threads looks as if it leaked.
@@ -105,5 +111,6 @@ mod tests {
         map_allocations_from(128 << 10).unwrap();
         assert!(map_allocations_from(u32::MAX).is_err());
         share_arenas(2).unwrap();
+        merge_at_once().unwrap();
     }
 }

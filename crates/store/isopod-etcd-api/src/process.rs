@@ -43,6 +43,8 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     // Memory that compaction frees in blocks goes back to the system. Without the setting, the
     // process only keeps more.
     isopod_sys::allocator::map_allocations_from(128 << 10).ok();
+    // A compaction frees small pieces too, under the lock that all writes need.
+    isopod_sys::allocator::merge_at_once().ok();
     match settings::read(arguments, variables) {
         Ok(Invocation::Say(text)) => {
             // The reader of the help may have gone.
