@@ -2,14 +2,10 @@
 
 need etcd-client iproute2 jq
 use_current_etcd
-# The packages that are built already are named too, so that no dependency is built anew for others.
-release --package isopod --package isopod-store-suite \
-    --package isopod-store --bin isopod-store-load --example durable_puts
+build_store_load --package isopod-store --example durable_puts
 say "Store: isopod beside $(etcd --version | head -n 1)"
 
 area=$work/store
-programs=$target/$(rustc --print host-tuple)/release
-load=$programs/isopod-store-load
 seconds=${DURATION:-3}
 runs=${RUNS:-3}
 keys=${KEYS:-1000000}
@@ -233,9 +229,8 @@ mark=$area/mark
 etcdctl() {
     $inside env ETCDCTL_API=3 etcdctl --endpoints "$(address isopod 1 79)" --command-timeout 60s "$@"
 }
-compact() {
-    etcdctl compact --physical "$(etcdctl endpoint status -w json | jq '.[].Status.header.revision')" >/dev/null
-}
+revision() { etcdctl endpoint status -w json | jq '.[].Status.header.revision'; }
+compact() { etcdctl compact --physical "$1" >/dev/null; }
 # meanwhile COMMAND...: does something while puts are measured, and marks that time.
 meanwhile() {
     sleep $((1 + seconds))
@@ -267,7 +262,8 @@ for run in $(seq "$runs"); do
     # Half of the keys have an older version each.
     fill isopod $((keys / 2))
     settle
-    meanwhile compact &
+    # The revision is read first, since etcdctl and jq would take processors from the store.
+    meanwhile compact "$(revision)" &
     notice "$mark"
     wait $!
 done
@@ -287,7 +283,7 @@ before=$(checkpoint_mib)
 etcdctl del /registry/load/ "/registry/load/$(printf %08d $((keys / 2)))" >/dev/null
 # The space of what is deleted comes back with the next checkpoint, which enough writing brings.
 for round in 1 2 3 4 5; do
-    compact
+    compact "$(revision)"
     fill isopod 4000 --value-bytes 8192
 done
 judge "disk for the state once half of the keys are gone, ratio" most 0.75 "$(checkpoint_mib)" "$before"
