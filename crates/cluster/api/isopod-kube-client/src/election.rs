@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{Client, Error, Informer, Key, Object, Query, Resource};
+use crate::{Client, Error, Informer, Key, Object, Query, Resource, until_beat};
 
 const LEASE_SECONDS: u64 = 15;
 const LEASE_SECONDS_MAX: u64 = 120;
@@ -171,7 +171,7 @@ impl Leadership {
 
     /// Renews the Lease, and returns the next term once it is lost. The caller must then stop its work.
     pub async fn hold(mut self) -> LeaseTerm {
-        let mut pause = RENEW_INTERVAL;
+        let mut pause = until_beat(RENEW_INTERVAL);
         loop {
             sleep(pause).await;
             let began = Instant::now();
@@ -179,7 +179,7 @@ impl Leadership {
             match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => {
                     self.renewed = began;
-                    pause = RENEW_INTERVAL;
+                    pause = until_beat(RENEW_INTERVAL);
                     self.term = self.term.after_renewal(began.elapsed());
                 }
                 Ok(Ok(false)) => {

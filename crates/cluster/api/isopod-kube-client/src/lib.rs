@@ -21,6 +21,7 @@
 //! # }
 //! ```
 
+mod beat;
 mod cache;
 mod client;
 mod config;
@@ -47,6 +48,7 @@ mod watch;
 
 use isopod_base::lock;
 
+pub use beat::until_beat;
 pub use cache::TypedChange;
 pub use client::{Client, Patch};
 pub use config::{

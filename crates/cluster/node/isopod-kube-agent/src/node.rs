@@ -18,7 +18,7 @@ pub use fence::watch_singletons;
 pub(crate) use fence::{fence_singletons, note_local_volume, sandbox_annotations};
 use isopod_base::times::Timestamp;
 use isopod_base::{Backoff, lock};
-use isopod_kube_client::{Error, Patch, Resource};
+use isopod_kube_client::{Error, Patch, Resource, until_beat};
 use isopod_kube_types::coordination::{Lease, LeaseSpec};
 use isopod_kube_types::core::{EventType, Node, Taint, TaintEffect};
 use isopod_kube_types::meta::{ObjectMeta, OwnerReference};
@@ -235,7 +235,7 @@ pub(crate) async fn renew_lease(agent: Arc<Agent>) {
             // A project's first pod or a second node shortens the Lease at once, since this node
             // may be lost next.
             tokio::select! {
-                () = sleep(timing.interval) => {}
+                () = sleep(until_beat(timing.interval)) => {}
                 () = may_shorten.notified(), if !can_fail_over => {}
             }
         } else {
