@@ -9,7 +9,7 @@ use isopod_base::files::FileError;
 use isopod_checkpoint::Item;
 use isopod_client::api::optional;
 use isopod_compose::labels;
-use isopod_compose_executor::{Labeled, is_copy};
+use isopod_compose_executor::{Labeled, is_copy, label_filter};
 use isopod_docker_types::{ContainerSummary, Filters, Volume};
 use isopod_trash::{AnonymousMount, Origin};
 
@@ -52,8 +52,7 @@ impl Engine<'_> {
     /// Any other path of the host is left out: it may be terabytes of media or the host's own files,
     /// which no rollback may replace.
     pub(crate) async fn data_of(&self, application: &Application) -> Result<Data> {
-        let all = self.client.containers().list(true, &Filters::default()).await?;
-        let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| self.owns(it));
+        let own = self.client.containers().list(true, &label_filter(self.name)).await?;
         let mut data = Data::default();
 
         let data_root = resolve(self.data_root)?.unwrap_or_default();
@@ -96,7 +95,7 @@ impl Engine<'_> {
                 container.name()
             ));
         }
-        for container in others.iter().filter(is_running) {
+        for container in self.possible_writers(&data.items).await?.iter().filter(is_running) {
             if data.items.iter().any(|item| writes_to(container, &item.path)) {
                 data.gaps.insert(format!(
                     "Does not pause {}, which is not the application's",
@@ -105,6 +104,25 @@ impl Engine<'_> {
             }
         }
         Ok(data)
+    }
+
+    /// Returns the live containers of others that mount one of the volumes, or any path of the host.
+    async fn possible_writers(&self, items: &[Item]) -> Result<Vec<ContainerSummary>> {
+        let mut with_bind = Filters::default();
+        with_bind.add("mount-type", "bind".to_owned());
+        let mut found = self.client.containers().list(false, &with_bind).await?;
+
+        let mut with_volume = Filters::default();
+        for item in items {
+            if let Origin::Volume { name, .. } = &item.origin {
+                with_volume.add("volume", name.clone());
+            }
+        }
+        if with_volume != Filters::default() {
+            found.extend(self.client.containers().list(false, &with_volume).await?);
+        }
+        found.retain(|container| !self.owns(container));
+        Ok(found)
     }
 
     /// Returns the containers of others that can write to a path, whether or not they run.

@@ -383,7 +383,11 @@ impl Worker<'_> {
     }
 
     async fn running_users(&self, origin: &Origin) -> Result<Vec<ContainerSummary>> {
-        let mut running = self.engine.client.containers().list(false, &Filters::default()).await?;
+        let mut filters = Filters::default();
+        if let Origin::Volume { name, .. } = origin {
+            filters.add("volume", name.clone());
+        }
+        let mut running = self.engine.client.containers().list(false, &filters).await?;
         running.retain(|container| {
             container.mounts.iter().any(|mount| match origin {
                 Origin::Volume { name, .. } => mount.name == *name,

@@ -51,7 +51,7 @@ pub(crate) async fn list_changes(call: Call) -> ApiResult<Reply> {
 
 /// `GET /containers/json`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
-    let known: Vec<&str> = LIST_FILTERS.iter().copied().chain(["volume"]).collect();
+    let known: Vec<&str> = LIST_FILTERS.iter().copied().chain(["mount-type", "volume"]).collect();
     let filters = call.query.filters(&known)?;
     check_states(&filters)?;
     let limit: Option<i64> = call.query.number("limit")?;

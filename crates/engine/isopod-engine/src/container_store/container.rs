@@ -2,6 +2,7 @@
 
 use super::Record;
 use super::revisions::Stamp;
+use crate::app_defaults::PROJECT_LABEL;
 use crate::error::{Error, Result};
 use crate::supervision::Link;
 use crate::{Health, Status};
@@ -16,6 +17,8 @@ use tracing::Span;
 #[derive(Debug)]
 pub(crate) struct Container {
     pub(crate) id: String,
+    /// Its compose project. Labels never change, so a list can skip other projects without a lock.
+    pub(crate) project: Option<String>,
     record: Mutex<Record>,
     /// The number of changes of the record. It rises while that is locked.
     edits: AtomicU64,
@@ -95,6 +98,7 @@ impl Container {
         };
         Arc::new(Self {
             id: record.id.clone(),
+            project: record.config.labels.get(PROJECT_LABEL).cloned(),
             record: Mutex::new(record),
             edits: AtomicU64::new(0),
             operation: tokio::sync::Mutex::new(()),

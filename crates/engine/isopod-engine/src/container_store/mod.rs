@@ -147,7 +147,14 @@ impl ContainerStore {
 
     /// Returns the containers that Docker's clients see: those outside pods, and swarm tasks.
     pub(crate) fn listed(&self) -> Vec<Arc<Container>> {
-        let mut all = Vec::from_iter(self.read().by_id.values().cloned());
+        self.listed_in(None)
+    }
+
+    /// Returns the [listed](Self::listed) containers, or only those of a compose project.
+    pub(crate) fn listed_in(&self, project: Option<&str>) -> Vec<Arc<Container>> {
+        let is_wanted =
+            |one: &&Arc<Container>| project.is_none() || one.project.as_deref() == project;
+        let mut all = Vec::from_iter(self.read().by_id.values().filter(is_wanted).cloned());
         all.retain(|one| one.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task)));
         all
     }

@@ -1,21 +1,35 @@
 //! Lists of containers.
 
 use super::InspectService;
+use crate::app_defaults::PROJECT_LABEL;
 use crate::container_store::{Container, split_link};
 use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label};
 use crate::images::find_image;
 use crate::{
     ContainerDetails, ContainerNetworks, Filters, HealthStatus, HostConfig, ListChanges,
-    ListContainers, Status,
+    ListContainers, MountKind, MountPoint, Status,
 };
 use regex_lite::Regex;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-const FILTERS: [&str; 14] = [
-    "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
-    "network", "publish", "since", "status", "volume",
+const FILTERS: [&str; 15] = [
+    "ancestor",
+    "before",
+    "exited",
+    "expose",
+    "health",
+    "id",
+    "is-task",
+    "label",
+    "mount-type",
+    "name",
+    "network",
+    "publish",
+    "since",
+    "status",
+    "volume",
 ];
 
 /// The filters that need only a container's record. They come first, since a container's details cost
@@ -25,6 +39,8 @@ struct Preselection<'a> {
     ids: &'a [String],
     names: Vec<Regex>,
     networks: &'a [String],
+    volumes: &'a [String],
+    mount_types: &'a [String],
 }
 
 impl<'a> Preselection<'a> {
@@ -36,7 +52,14 @@ impl<'a> Preselection<'a> {
             ids: values("id"),
             names: names.collect::<Result<_>>()?,
             networks: values("network"),
+            volumes: values("volume"),
+            mount_types: values("mount-type"),
         })
+    }
+
+    /// Returns a compose project that the labels demand.
+    fn project(&self) -> Option<&'a str> {
+        self.labels.iter().find_map(|label| label.strip_prefix(PROJECT_LABEL)?.strip_prefix('='))
     }
 
     fn admits(&self, container: &Container) -> bool {
@@ -46,12 +69,16 @@ impl<'a> Preselection<'a> {
             let is_on = |network: &String| is_on(&record.host, &record.networks, network);
             // Only the details show the networks of a swarm's task, and the overlay networks.
             let may_be_on = record.pod.is_some() || !record.overlay.networks.is_empty();
+            let mounts = |volume: &String| has_volume(&record.mounts, volume);
+            let has_type = |kind: &String| has_mount_type(&record.mounts, kind);
 
             // Labels must all be there; of the others any one will do.
             self.labels.iter().all(|value| has_label(&record.config.labels, value))
                 && (self.ids.is_empty() || self.ids.iter().any(|it| record.id.starts_with(it)))
                 && (self.names.is_empty() || self.names.iter().any(is_named))
                 && (self.networks.is_empty() || may_be_on || self.networks.iter().any(is_on))
+                && (self.volumes.is_empty() || self.volumes.iter().any(mounts))
+                && (self.mount_types.is_empty() || self.mount_types.iter().any(has_type))
         })
     }
 }
@@ -68,7 +95,7 @@ impl InspectService {
         let preselection = Preselection::new(&options.filters)?;
         let mut list: Vec<_> = self
             .containers
-            .listed()
+            .listed_in(preselection.project())
             .iter()
             .filter(|container| preselection.admits(container))
             .map(|container| self.details(container))
@@ -165,6 +192,7 @@ impl InspectService {
         Ok(match key {
             // The preselection has decided these.
             "id" | "label" | "name" => true,
+            "mount-type" => has_mount_type(&details.mounts, value),
             "status" => details.state.status.as_str() == value,
             "exited" => {
                 let code: i32 = value
@@ -184,9 +212,7 @@ impl InspectService {
                     || value == format!("{}/{}", one.host_port, one.protocol)
                     || value == format!("{}/{}", one.container_port, one.protocol)
             }),
-            "volume" => details.mounts.iter().any(|mount| {
-                mount.name == value || mount.destination == value || mount.source == value
-            }),
+            "volume" => has_volume(&details.mounts, value),
             "ancestor" => self.descends_from(details, value),
             "before" => details.created < other()?,
             "since" => details.created > other()?,
@@ -225,6 +251,15 @@ fn is_on(host: &HostConfig, networks: &ContainerNetworks, network: &str) -> bool
         || host.network_mode.to_string() == network
 }
 
+/// Returns whether a mount has a name, a destination or a source.
+fn has_volume(mounts: &[MountPoint], volume: &str) -> bool {
+    mounts.iter().any(|it| it.name == volume || it.destination == volume || it.source == volume)
+}
+
+fn has_mount_type(mounts: &[MountPoint], kind: &str) -> bool {
+    mounts.iter().any(|it| it.kind.as_str() == kind)
+}
+
 /// `80`, `80/udp`, `80-90/tcp`: first and last port, and the protocol.
 fn ports(text: &str) -> Option<(u16, u16, &str)> {
     let (numbers, kind) = text.split_once('/').unwrap_or((text, "tcp"));
@@ -237,6 +272,12 @@ fn check_values(filters: &Filters) -> Result<()> {
         let known = ["created", "running", "paused", "restarting", "removing", "exited", "dead"];
         if !known.contains(&value.as_str()) {
             return Err(Error::invalid(format_args!("invalid filter 'status={value}'")));
+        }
+    }
+    for value in filters.get("mount-type").into_iter().flatten() {
+        let known = [MountKind::Bind, MountKind::Volume, MountKind::Tmpfs, MountKind::Image];
+        if !known.iter().any(|kind| kind.as_str() == value) {
+            return Err(Error::invalid(format_args!("invalid filter 'mount-type={value}'")));
         }
     }
     for value in filters.get("health").into_iter().flatten() {

@@ -63,7 +63,12 @@ is 'one one one two first early' state
 # Nothing is replaced under another's container, through a link, or from a damaged checkpoint.
 isopod run -d --name neighbour --network none -v shop_rows:/rows demo sleep 9999
 fails 'neighbour uses shop_rows too' return_to "$first"
-isopod rm -f neighbour
+isopod run -d --name binder --network none -v "$PWD/files:/files" demo sleep 9999
+isopod run -d --name reader --network none -v shop_rows:/rows:ro -v /var/lib/outside:/outside demo sleep 9999
+isopod checkpoints --take
+is 'binder,neighbour' listed '.[0].gaps | map(capture("pause (?<name>[a-z]+), which is not").name) | join(",")'
+fails "invalid filter 'mount-type=folder'" isopod ps --filter mount-type=folder
+isopod rm -f neighbour binder reader
 mv files moved && ln -s /var/lib/outside files
 fails 'symbolic link' return_to "$first"
 rm files && mv moved files
