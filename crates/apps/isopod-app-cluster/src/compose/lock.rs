@@ -7,6 +7,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use isopod_base::Backoff;
 use isopod_command::output::sanitize;
 use isopod_kube_client::{Client, Key, Patch, Query, Resource, now_micro};
 use isopod_kube_types::Json;
@@ -28,7 +29,9 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// clocks need not agree.
 const EXPIRY: Duration = Duration::from_secs(20);
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The pauses while a client and a server wait for each other, which mostly takes a moment.
+pub(super) const QUICK_POLLS: Backoff =
+    Backoff::without_jitter(Duration::from_millis(5), Duration::from_millis(100));
 
 /// The result of one try to take the lock.
 enum Attempt {
@@ -101,13 +104,15 @@ pub(super) async fn hold_if_free<T>(
 
 /// Waits until nobody has the lock, and breaks that of a holder who is dead.
 pub(super) async fn await_free(client: &Client, project: &str, namespace: &str) -> Result<()> {
-    poll_until_free(client, project, namespace, POLL_INTERVAL).await
+    poll_until_free(client, project, namespace, QUICK_POLLS).await
 }
 
 /// Like [`await_free`], for a stand-in: it leaves time for the lock to be handed over to another.
 pub(super) async fn await_abandoned(client: &Client, project: &str, namespace: &str) -> Result<()> {
+    let interval = RENEW_INTERVAL / 2;
     loop {
-        poll_until_free(client, project, namespace, RENEW_INTERVAL / 2).await?;
+        let polls = Backoff::without_jitter(interval, interval);
+        poll_until_free(client, project, namespace, polls).await?;
         sleep(HANDOVER_TIME).await;
         if find(client, &key(project, namespace)).await?.is_none() {
             return Ok(());
@@ -119,7 +124,7 @@ async fn poll_until_free(
     client: &Client,
     project: &str,
     namespace: &str,
-    interval: Duration,
+    mut polls: Backoff,
 ) -> Result<()> {
     let key = key(project, namespace);
     let mut seen_revision = String::new();
@@ -139,7 +144,7 @@ async fn poll_until_free(
             // This fails if the holder is back, or another has broken the lock first.
             client.delete(&Resource::LEASES, &key, &unchanged).await.ok();
         }
-        sleep(interval).await;
+        sleep(polls.next_wait()).await;
     }
     Ok(())
 }

@@ -139,6 +139,8 @@ enum Stage {
     Applied,
     Started,
     Ready,
+    /// Ready, and the rollout has changed nothing that could still fail.
+    Settled,
     Completed,
     Failed,
 }
@@ -174,6 +176,8 @@ struct Rollout<'a> {
     ready_since: BTreeMap<&'a str, Option<Instant>>,
     /// The objects that are applied once a service's new pods are ready.
     withheld: BTreeMap<&'a str, Vec<&'a Value>>,
+    /// The services whose objects and pods the rollout has left as they were.
+    unchanged: BTreeSet<&'a str>,
     /// The services that are no longer waited for.
     finished: BTreeSet<&'a str>,
     /// The first failure to apply a service, if the others go on in spite of it.
@@ -203,6 +207,7 @@ pub(super) async fn deploy(
         stages: BTreeMap::new(),
         ready_since: BTreeMap::new(),
         withheld: BTreeMap::new(),
+        unchanged: BTreeSet::new(),
         finished: BTreeSet::new(),
         apply_error: None,
     };
@@ -234,8 +239,13 @@ impl<'a> Rollout<'a> {
 
             if !self.stages.contains_key(name) {
                 self.apply_if_due(component).await?;
-                awaited.get_or_insert(component);
-            } else if self.follow(component, &pods).await? {
+                // `pods` is older than any change.
+                if !self.unchanged.contains(name) {
+                    awaited.get_or_insert(component);
+                    continue;
+                }
+            }
+            if self.follow(component, &pods).await? {
                 self.finished.insert(name);
             } else {
                 awaited.get_or_insert(component);
@@ -260,8 +270,11 @@ impl<'a> Rollout<'a> {
         }
 
         match apply(self.client, component, self.query).await {
-            Ok(objects) => {
-                self.withheld.insert(name, objects);
+            Ok(Applied { withheld, is_unchanged }) => {
+                self.withheld.insert(name, withheld);
+                if is_unchanged || is_scheduled(component) {
+                    self.unchanged.insert(name);
+                }
                 self.stages.insert(name, Stage::Applied);
             }
             Err(error) if self.guidance.outlasts_failures => {
@@ -286,13 +299,18 @@ impl<'a> Rollout<'a> {
             return Ok(true);
         }
 
-        let stage = self.watch.stage(self.client, component, pods).await?;
+        let is_unchanged = self.unchanged.contains(name);
+        let mut stage = self.watch.stage(self.client, component, pods, is_unchanged).await?;
         if self.stages.insert(name, stage) != Some(stage) {
             tracing::debug!(service = name, ?stage, "a service has reached a stage");
         }
         let is_outlasted = stage == Stage::Failed && self.guidance.outlasts_failures;
-        if matches!(stage, Stage::Ready | Stage::Completed) || is_outlasted {
+        if matches!(stage, Stage::Ready | Stage::Settled | Stage::Completed) || is_outlasted {
             self.apply_withheld(name).await?;
+        }
+        // A changed route needs time to reach the proxies, which the verification then asks.
+        if stage == Stage::Settled && !self.unchanged.contains(name) {
+            stage = Stage::Ready;
         }
 
         let is_settled =
@@ -310,7 +328,9 @@ impl<'a> Rollout<'a> {
 
     async fn apply_withheld(&mut self, name: &str) -> Result<()> {
         for object in self.withheld.remove(name).unwrap_or_default() {
-            apply_object(self.client, object).await?;
+            if apply_and_compare(self.client, object).await? {
+                self.unchanged.remove(name);
+            }
         }
         Ok(())
     }
@@ -402,12 +422,20 @@ pub(crate) fn is_scheduled(component: &Component) -> bool {
     controller(component)["kind"] == "CronJob"
 }
 
-/// Applies a service's objects. Returns those that must wait until its new pods are ready.
+/// The outcome of [`apply`].
+struct Applied<'a> {
+    /// The objects that must wait until the service's new pods are ready.
+    withheld: Vec<&'a Value>,
+    /// Whether all others, and the pods, are as they were.
+    is_unchanged: bool,
+}
+
+/// Applies a service's objects.
 async fn apply<'a>(
     client: &Client,
     component: &'a Component,
     query: &Query,
-) -> Result<Vec<&'a Value>> {
+) -> Result<Applied<'a>> {
     let own = super::of_services(query, [&component.object_name]);
     let new = controller(component);
     let mut deployment_before = None;
@@ -441,6 +469,7 @@ async fn apply<'a>(
     }
 
     let mut withheld = Vec::new();
+    let mut has_new_objects = false;
     for object in &component.objects {
         // The old pods are reached by the old port and domains for as long as they serve.
         if object.name().ends_with(PROXY_SUFFIX)
@@ -449,8 +478,9 @@ async fn apply<'a>(
             withheld.push(object);
             continue;
         }
-        let applied = apply_object(client, object).await;
-        applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
+        let applied = apply_and_compare(client, object).await;
+        has_new_objects |= applied
+            .with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
     }
 
     let mut has_changed = match deployment_before {
@@ -470,7 +500,7 @@ async fn apply<'a>(
     if has_changed {
         writeln!(stdout(), "{} applied", label(new))?;
     }
-    Ok(withheld)
+    Ok(Applied { withheld, is_unchanged: !has_changed && !has_new_objects })
 }
 
 /// Reports whether a service's controller has changed. One that cannot be read counts as changed.
@@ -501,11 +531,22 @@ pub(super) async fn apply_stopped(client: &Client, component: &Component) -> Res
 }
 
 pub(crate) async fn apply_object(client: &Client, object: &Value) -> Result<()> {
+    apply_and_read(client, object).await.map(drop)
+}
+
+/// Applies an object, and returns whether the stored one has changed.
+async fn apply_and_compare(client: &Client, object: &Value) -> Result<bool> {
+    let before = client.find(&resource_of(object)?, &object.key()).await?;
+    let after = apply_and_read(client, object).await?;
+    Ok(before.is_none_or(|it| it.revision() != after.revision()))
+}
+
+async fn apply_and_read(client: &Client, object: &Value) -> Result<Value> {
     let path = resource_of(object)?.path(&object.key());
     let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
-    client.patch(&path, Patch::Apply, object).await?;
+    let stored = client.patch(&path, Patch::Apply, object).await?;
     tracing::debug!(object = %label(object), "applied an object");
-    Ok(())
+    Ok(stored)
 }
 
 /// Returns the exit code of a pod that runs once, if it has ended.

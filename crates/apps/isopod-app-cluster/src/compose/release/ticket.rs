@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::super::document::{self, Slot};
+use super::super::lock::QUICK_POLLS;
 use super::super::warn;
 use crate::console::{stderr, stdout};
 
@@ -26,7 +27,7 @@ pub(super) const TYPE: &str = "isopod.io/release-ticket";
 const DATA_LABEL: &str = "isopod.io/data-ticket";
 pub(super) const NAME_PREFIX: &str = "isopod-release-";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that the servers get to take a ticket. Those of an earlier version never do.
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which the client waits for a server that restarts.
@@ -153,11 +154,12 @@ impl Ticket {
 /// Reports whether a server takes the ticket in time.
 pub(super) async fn await_pickup(client: &Client, request_id: &str) -> bool {
     let began = Instant::now();
+    let mut polls = QUICK_POLLS;
     while began.elapsed() < PICKUP_TIMEOUT {
         if matches!(Ticket::read(client, request_id).await, Ok(Some(ticket)) if ticket.is_taken) {
             return true;
         }
-        sleep(POLL_INTERVAL / 4).await;
+        sleep(polls.next_wait()).await;
     }
     false
 }
@@ -166,8 +168,9 @@ pub(super) async fn await_pickup(client: &Client, request_id: &str) -> bool {
 pub(super) async fn follow(client: &Client, request_id: &str) -> Result<()> {
     let mut printed = 0;
     let mut failing_since = None;
+    let mut polls = QUICK_POLLS;
     loop {
-        sleep(POLL_INTERVAL).await;
+        sleep(polls.next_wait()).await;
         let ticket = match Ticket::read(client, request_id).await {
             Ok(Some(ticket)) => ticket,
             Ok(None) => return Ok(()),
@@ -181,7 +184,7 @@ pub(super) async fn follow(client: &Client, request_id: &str) -> Result<()> {
                         error.context("the release's outcome is unknown: see `isopod releases`")
                     );
                 }
-                sleep(POLL_INTERVAL * 10).await;
+                sleep(RETRY_INTERVAL).await;
                 continue;
             }
         };
@@ -189,6 +192,10 @@ pub(super) async fn follow(client: &Client, request_id: &str) -> Result<()> {
 
         let (new, total) = ticket.lines_after(printed);
         printed = total;
+        // The outcome follows soon after the last line.
+        if !new.is_empty() {
+            polls.reset();
+        }
         for line in new {
             // A closed stream must not hide the outcome.
             match line {

@@ -53,10 +53,11 @@ impl<'a> Watch<'a> {
         client: &Client,
         component: &Component,
         pods: &[Value],
+        is_unchanged: bool,
     ) -> Result<Stage> {
         // The runs of a schedule do not decide whether a release is good.
         if is_scheduled(component) {
-            return Ok(Stage::Ready);
+            return Ok(Stage::Settled);
         }
 
         let applied = controller(component);
@@ -82,11 +83,14 @@ impl<'a> Watch<'a> {
         // The controller never counts a pod that has ended well, or rests between two runs.
         let has_resting_pods =
             instances.iter().any(|it| matches!(it.state, State::Exited(0) | State::Restarting(0)));
+        let is_settled =
+            is_unchanged && instances.iter().all(|it| is_running(it) && !it.is_young());
 
         Ok(match worst {
             Some(Judgement::Completed) => Stage::Completed,
             Some(Judgement::Failed(_)) => Stage::Failed,
             _ if is_unreachable => Stage::Failed,
+            _ if is_rolled_out && is_settled => Stage::Settled,
             _ if is_rolled_out => Stage::Ready,
             Some(Judgement::Works) if has_resting_pods => Stage::Ready,
             Some(_) if instances.iter().all(is_running) => Stage::Started,
