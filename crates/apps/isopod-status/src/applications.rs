@@ -46,9 +46,10 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
 
     let mut flaws = Vec::from_iter(failed_release(application));
     flaws.extend(error_rise(application));
+    let members = Vec::from_iter(members(application, all));
     let services = application.current_release().into_iter().flat_map(|release| &release.services);
     for (name, _) in services.filter(|(_, service)| service.replicas > 0 && !service.is_job) {
-        if !members(application, all).any(|it| it["Labels"][labels::SERVICE] == **name) {
+        if !members.iter().any(|it| it["Labels"][labels::SERVICE] == **name) {
             let advice = "Run `isopod up` in its folder. If it is no longer needed, take it out of the \
                           file first, or run `isopod down`.";
             let cause = Cause::new(format!("its service {name} has no container"), advice);
@@ -57,7 +58,7 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
     }
     // The first reviewed deployment sets `was_sent`, and asks for a decision on each such port.
     if application.is_guarded() && !application.was_sent {
-        flaws.extend(members(application, all).flat_map(open_data_ports));
+        flaws.extend(members.into_iter().flat_map(open_data_ports));
     }
     flaws
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use isopod_app_cluster::{Address, Deployed, Reach};
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Problem, Report};
+use isopod_http::Url;
 use isopod_kube_client::{Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_diagnosis::Coverage;
@@ -71,11 +72,11 @@ impl ClusterApplication {
     pub(crate) async fn explain(&self, flags: &Parsed, connection: &Connection) -> Result<Report> {
         let mut report = Report::default();
         for address in self.urls() {
-            let (_, mut path) = url::trace(flags, connection, &address).await?;
             report.check("a request to each domain");
+            // The namespace's diagnosis covers the hops of a request that succeeds.
+            let failure = url::trace_failure(flags, connection, &Url::parse(&address)?).await?;
+            let Some(mut path) = failure else { continue };
 
-            // An API need not serve its root.
-            path.problems.retain(|it| it.problem != Outcome::Status(404).describe());
             let maintenance = Outcome::Maintenance.describe();
             if path.hops.last().is_some_and(|hop| hop.detail.starts_with(&maintenance)) {
                 let advice =

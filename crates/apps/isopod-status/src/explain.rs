@@ -12,7 +12,7 @@ use isopod_command::output::{print_json, sanitize, stderr, stdout, wants_json};
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
 use isopod_compose::jobs::Job;
 use isopod_diagnosis::{Cause, Report};
-use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine, list_all, name_of};
+use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine, name_of};
 use isopod_kube_diagnosis::Coverage;
 use serde_json::Value;
 
@@ -100,8 +100,7 @@ fn is_on_engine(flags: &Parsed, subject: &Subject) -> bool {
         if !subject.select(&subject.list_related(client).await?).is_empty() {
             return Ok(true);
         }
-        let all = list_all(client).await?;
-        Ok(missing::find(subject, &all).is_some())
+        Ok(missing::find(client, subject).await?.is_some())
     };
     block_on(look).unwrap_or(connection.is_named)
 }
@@ -217,8 +216,8 @@ async fn named(connection: &Connection, operand: &str) -> Result<Report> {
     if let Some(report) = examine_all_sides(client, &subject).await? {
         return Ok(report);
     }
-    let all = list_all(client).await?;
-    let (project, service) = missing::find(&subject, &all)
+    let (project, service) = missing::find(client, &subject)
+        .await?
         .with_context(|| format!("no container, service or project matches {operand}"))?;
     missing::explain(client, &project, service).await
 }

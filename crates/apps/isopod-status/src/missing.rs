@@ -5,23 +5,30 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use isopod_client::Client;
 use isopod_compose::{Project, labels, ordered};
-use isopod_compose_executor::{ProjectLookup, find_project};
+use isopod_compose_executor::{Labeled, ProjectLookup, find_project};
 use isopod_diagnosis::{Cause, Report};
+use isopod_docker_types::Filters;
 use isopod_engine_diagnosis::{Subject, examine};
-use serde_json::Value;
 
 /// Returns the project and the name of the service that a subject means, from the files that the
 /// labels of the containers name.
-pub(crate) fn find<'a>(subject: &'a Subject, all: &[Value]) -> Option<(Project, &'a str)> {
+pub(crate) async fn find<'a>(
+    client: &Client,
+    subject: &'a Subject,
+) -> Result<Option<(Project, &'a str)>> {
     let (wanted, service) = match subject {
         Subject::Compose(project, Some(service)) => (Some(project.as_str()), service),
         Subject::Name(service) => (None, service),
-        _ => return None,
+        _ => return Ok(None),
     };
-    let projects = BTreeMap::from_iter(all.iter().filter_map(|container| {
-        let label = |key: &str| container["Labels"][key].as_str();
-        Some((label(labels::PROJECT)?, label(labels::CONFIG_FILES)?))
-    }));
+    let mut filters = Filters::default();
+    filters.add("label", labels::PROJECT);
+    filters.add("label", labels::CONFIG_FILES);
+    let members = client.containers().list(true, &filters).await?;
+    let files =
+        members.iter().map(|it| (it.label(labels::PROJECT), it.label(labels::CONFIG_FILES)));
+    let projects = BTreeMap::from_iter(files);
+
     let load = |(name, files): (&str, &str)| {
         let files = Vec::from_iter(files.split(',').map(str::to_owned));
         // Standard input and pipes cannot be read again.
@@ -33,7 +40,7 @@ pub(crate) fn find<'a>(subject: &'a Subject, all: &[Value]) -> Option<(Project, 
     };
     let mut candidates =
         projects.into_iter().filter(|(name, _)| wanted.is_none_or(|it| it == *name));
-    Some((candidates.find_map(load)?, service))
+    Ok(candidates.find_map(load).map(|project| (project, service.as_str())))
 }
 
 /// Explains such a service by the problems of those that it depends on.

@@ -20,6 +20,14 @@ use crate::parts::TIMEOUT;
 use crate::proxy;
 use crate::request::{Outcome, Visitor};
 
+/// A request that has been sent.
+struct Answer {
+    sent_at: Timestamp,
+    outcome: Outcome,
+    /// Whether it has needed isopod's private CA.
+    is_private: bool,
+}
+
 /// The findings before the request, which decide what its failure means.
 #[derive(Debug, Default)]
 struct Route {
@@ -42,12 +50,37 @@ pub(crate) async fn trace(
 ) -> Result<(String, Report)> {
     let (url, login) =
         Url::parse_with_login(operand).map_err(|error| anyhow!("invalid URL: {}", error.reason))?;
-    let (name, host) = (url.without_query(), url.host());
+    let answer = request(flags, connection, &url, login);
+    Ok((url.without_query(), follow(flags, connection, &url, answer).await?))
+}
+
+/// Requests a URL, and returns the hops unless a program answers well. To find them on a cluster
+/// takes the objects of all namespaces.
+pub(crate) async fn trace_failure(
+    flags: &Parsed,
+    connection: &Connection,
+    url: &Url,
+) -> Result<Option<Report>> {
+    let answer = request(flags, connection, url, None).await?;
+    if matches!(answer.outcome, Outcome::Status(..500)) {
+        return Ok(None);
+    }
+    follow(flags, connection, url, async { Ok(answer) }).await.map(Some)
+}
+
+/// Returns the hops of a request. `answer` is awaited only if the name resolves.
+async fn follow(
+    flags: &Parsed,
+    connection: &Connection,
+    url: &Url,
+    answer: impl Future<Output = Result<Answer>>,
+) -> Result<Report> {
+    let host = url.host();
     let lookup = isopod_http::lookup(host).await;
     let addresses = lookup.as_deref().unwrap_or_default();
 
     let mut route = Route { is_local: addresses.iter().any(|it| is_own(*it)), ..Route::default() };
-    let inner = inner_hops(flags, connection, &url, addresses, &mut route).await?;
+    let inner = inner_hops(flags, connection, url, addresses, &mut route).await?;
     route.is_known = !inner.hops.is_empty();
 
     let mut report = Report::default();
@@ -68,11 +101,10 @@ pub(crate) async fn trace(
     report.merge(inner);
     if addresses.is_empty() {
         report.skip("the request itself, because the name resolves only inside the cluster");
-        return Ok((name, report));
+        return Ok(report);
     }
 
-    let sent_at = Timestamp::now();
-    let (outcome, is_private) = request(flags, connection, &url, login).await?;
+    let Answer { sent_at, outcome, is_private } = answer.await?;
     route.firewall = firewall().filter(|_| route.is_local);
     let mut detail = outcome.describe();
     if is_private {
@@ -96,8 +128,8 @@ pub(crate) async fn trace(
         }
     }
 
-    judge_request(&mut report, &url, &route, &outcome, detail);
-    Ok((name, report))
+    judge_request(&mut report, url, &route, &outcome, detail);
+    Ok(report)
 }
 
 /// Adds the last hop: the request itself, which `detail` describes.
@@ -205,18 +237,20 @@ fn firewall() -> Option<Cause> {
 }
 
 /// Requests the URL. A certificate of isopod's own private CA is no fault, so a request that fails on
-/// TLS, or is redirected and may have, is sent again with that CA. Returns the outcome, and whether it took that.
+/// TLS, or is redirected and may have, is sent again with that CA.
 async fn request(
     flags: &Parsed,
     connection: &Connection,
     url: &Url,
     login: Option<(String, String)>,
-) -> Result<(Outcome, bool)> {
+) -> Result<Answer> {
+    let sent_at = Timestamp::now();
+    let answer = |outcome, is_private| Answer { sent_at, outcome, is_private };
     let mut visitor = Visitor { login, ..Visitor::default() };
     let outcome = visitor.get(url).await?;
     let is_untrusted = matches!(outcome, Outcome::Tls(_));
     if !is_untrusted && !matches!(outcome, Outcome::Status(300..400)) {
-        return Ok((outcome, false));
+        return Ok(answer(outcome, false));
     }
 
     // A CA may be absent, or unreadable for this user. The certificate then merely stays untrusted.
@@ -232,7 +266,7 @@ async fn request(
         authorities.extend(["\n".to_owned(), status.private_ca.unwrap_or_default()]);
     }
     if authorities.trim().is_empty() {
-        return Ok((outcome, false));
+        return Ok(answer(outcome, false));
     }
 
     // The client takes CAs only as files, and `explain` writes none.
@@ -241,8 +275,8 @@ async fn request(
     visitor.authority_files.push(format!("/proc/self/fd/{}", file.as_raw_fd()).into());
 
     Ok(match visitor.get(url).await? {
-        Outcome::Tls(_) => (outcome, false),
-        trusted => (trusted, is_untrusted),
+        Outcome::Tls(_) => answer(outcome, false),
+        trusted => answer(trusted, is_untrusted),
     })
 }
 

@@ -2,6 +2,7 @@
 //!
 //! nginx resolves the name in `proxy_pass` once, as it starts, and so do many connection pools.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use isopod_base::times::Timestamp;
@@ -25,16 +26,34 @@ pub(crate) fn stale(client: &Container, all: &[Container]) -> Option<Cause> {
     ))
 }
 
+/// Returns the positions of the running containers that have a newer neighbour.
+pub(crate) fn with_newer_neighbours(all: &[Container]) -> Vec<usize> {
+    let running = || all.iter().enumerate().filter(|(_, it)| it.is_running());
+    let mut newest = BTreeMap::<&str, Option<Timestamp>>::new();
+    for (_, container) in running() {
+        for network in container.networks() {
+            let known = newest.entry(network).or_default();
+            *known = start(container).max(*known);
+        }
+    }
+
+    let is_older = |it: &Container| it.networks().any(|network| newest[network] > start(it));
+    running().filter(|(_, it)| is_older(it)).map(|(index, _)| index).collect()
+}
+
 /// Returns the running containers on a client's networks that started after it, each with the network.
-pub(crate) fn newer_neighbours<'a>(
+fn newer_neighbours<'a>(
     client: &'a Container,
     all: &'a [Container],
 ) -> impl Iterator<Item = (&'a Container, &'a str)> {
-    let start = |container: &Container| Timestamp::parse(&container.inspect.state.started_at).ok();
     let running = all.iter().filter(|it| it.is_running());
     let neighbours = running
         .flat_map(move |other| other.shared_networks(client).map(move |network| (other, network)));
     neighbours.filter(move |(other, _)| start(other) > start(client))
+}
+
+fn start(container: &Container) -> Option<Timestamp> {
+    Timestamp::parse(&container.inspect.state.started_at).ok()
 }
 
 /// Returns the container that the client should reach in place of `address`.

@@ -119,7 +119,7 @@ impl Container {
         aliases.map(String::as_str).chain([self.name(), &self.inspect.config.hostname])
     }
 
-    fn networks(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn networks(&self) -> impl Iterator<Item = &str> {
         let names = self.inspect.network_settings.networks.keys().map(String::as_str);
         names.filter(|name| !BUILT_IN_NETWORKS.contains(name))
     }

@@ -48,11 +48,8 @@ pub async fn survey(
 /// Reads the log of each running container that has a newer neighbour, whose address may have changed.
 /// If any log names an unreachable address, the sockets of all containers are read too.
 async fn look_for_stale_addresses(client: &Client, all: &mut [Container], now: Timestamp) {
-    for index in 0..all.len() {
-        let container = &all[index];
-        if container.is_running() && addresses::newer_neighbours(container, all).next().is_some() {
-            all[index].recent_log = fetch::recent_log(client, container, now).await;
-        }
+    for index in addresses::with_newer_neighbours(all) {
+        all[index].recent_log = fetch::recent_log(client, &all[index], now).await;
     }
 
     let is_suspect =

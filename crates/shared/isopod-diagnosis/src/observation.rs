@@ -55,30 +55,34 @@ pub fn log_lines(log: &[u8], count: usize) -> Vec<String> {
     lines[lines.len().saturating_sub(count)..].iter().map(shorten).collect()
 }
 
-/// A process of each container on this machine, by the container's ID.
+/// A process of each of some containers on this machine, by the container's ID.
 ///
 /// Reading through `/proc` needs no program in the image, and sends no traffic.
 #[derive(Debug, Default)]
 pub struct Processes(HashMap<String, u32>);
 
 impl Processes {
-    /// Finds the containers by their cgroups, whose names hold the ID under every runtime.
+    /// Finds these containers by their cgroups, whose names hold the ID under every runtime.
     ///
     /// A process that cannot be read, because it has ended or is hidden, is skipped. That only
     /// leaves its container without this evidence.
-    pub fn scan() -> Self {
+    pub fn scan<'a>(ids: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut missing = BTreeSet::from_iter(ids);
         let mut found = HashMap::new();
         for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            if missing.is_empty() {
+                break;
+            }
             let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
                 continue;
             };
             let groups = fs::read_to_string(entry.path().join("cgroup")).unwrap_or_default();
             let words = groups.split(|character: char| !character.is_ascii_hexdigit());
-            // A helper of the runtime may be in the group, but it keeps the host's mounts.
-            let mut ids = words.filter(|word| word.len() == FULL_LENGTH).peekable();
-            if ids.peek().is_some() && !shares_our_mounts(&entry.path()) {
-                for id in ids {
-                    found.entry(id.to_owned()).or_insert(pid);
+            for id in words.filter(|word| word.len() == FULL_LENGTH) {
+                // A helper of the runtime may be in the group, but it keeps the host's mounts.
+                if missing.contains(id) && !shares_our_mounts(&entry.path()) {
+                    missing.remove(id);
+                    found.insert(id.to_owned(), pid);
                 }
             }
         }

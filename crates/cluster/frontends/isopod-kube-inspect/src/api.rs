@@ -90,8 +90,9 @@ impl Api {
         let mut next = String::new();
         loop {
             let path = query.path(resource, &[("limit", PAGE_SIZE), ("continue", &next)]);
-            let page = self.get_as(&path, JSON).await?;
-            for mut object in page["items"].items().iter().filter(|it| it.is_object()).cloned() {
+            let mut page = self.get_as(&path, JSON).await?;
+            let items = page.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take);
+            for mut object in items.into_iter().flatten().filter(Value::is_object) {
                 object["apiVersion"] = resource.api_version.as_ref().into();
                 object["kind"] = resource.kind.as_ref().into();
                 objects.push(object);

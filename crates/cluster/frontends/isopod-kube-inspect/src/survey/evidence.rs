@@ -40,7 +40,7 @@ pub(super) async fn gather(api: &Api, cluster: &mut Cluster, exec: Exec) -> Repo
         inspections.truncate(CONTAINERS_MAX);
     }
 
-    let processes = Processes::scan();
+    let processes = Processes::scan(inspections.iter().filter_map(|it| it.running_id.as_deref()));
     let observe = |inspection: &Inspection| match &inspection.running_id {
         Some(id) => processes.observe(id, inspection.mounts.iter().map(String::as_str)),
         None => Observation::default(),

@@ -45,7 +45,7 @@ pub(super) async fn fault(worker: &Worker, id: &str) -> Option<String> {
 /// Returns whether the container with this ID listens, but only where no other pod can reach it.
 pub(super) async fn is_only_local(id: &str) -> bool {
     let id = id.to_owned();
-    let read = move || listens_only_locally(Processes::scan().pid(&id)?).ok();
+    let read = move || listens_only_locally(Processes::scan([id.as_str()]).pid(&id)?).ok();
     // Where the node cannot see the sockets, the probe alone decides.
     matches!(tokio::task::spawn_blocking(read).await, Ok(Some(true)))
 }
@@ -55,7 +55,7 @@ pub(super) async fn is_only_local(id: &str) -> bool {
 /// This only adds to the pod's probe, so a port that cannot be parsed or inspected is no fault.
 async fn port_fault(id: &str, ports: &str) -> Option<String> {
     let id = id.to_owned();
-    let read = move || Processes::scan().observe(&id, []).listeners;
+    let read = move || Processes::scan([id.as_str()]).observe(&id, []).listeners;
     // A sandbox such as gVisor has sockets that the node cannot see.
     let listeners = tokio::task::spawn_blocking(read).await.ok()??;
 
