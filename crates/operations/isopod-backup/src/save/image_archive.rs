@@ -63,7 +63,8 @@ pub(super) fn sections(engine: &Engine, image: &Image) -> io::Result<Vec<Section
     Ok(sections)
 }
 
-/// Returns the layers that an archive's manifests name and that it lacks, each with its position in its image.
+/// Returns the layers that an archive's manifests name and that it lacks, each with its lowest position in
+/// any of them. The engine omits layers by their positions in only one platform.
 fn missing_layers(archive: &[u8]) -> io::Result<Vec<(usize, Blob)>> {
     let mut archive = Reader::new(archive, &Limits::default());
     let mut files = BTreeMap::new();
@@ -72,7 +73,7 @@ fn missing_layers(archive: &[u8]) -> io::Result<Vec<(usize, Blob)>> {
     }
 
     let mut seen = BTreeSet::new();
-    let mut missing = Vec::new();
+    let mut missing = Vec::<(usize, Blob)>::new();
     let mut pending = vec!["index.json".to_owned()];
     while let Some(path) = pending.pop() {
         // An index may list platforms that were not pulled.
@@ -82,8 +83,10 @@ fn missing_layers(archive: &[u8]) -> io::Result<Vec<(usize, Blob)>> {
         pending.extend(manifests.filter(|path| seen.insert(path.clone())));
 
         for (position, layer) in layers.into_iter().flatten().enumerate() {
-            if !files.contains_key(layer.path().as_bytes()) && seen.insert(layer.path()) {
-                missing.push((position, layer));
+            match missing.iter_mut().find(|(_, known)| known.digest == layer.digest) {
+                Some((lowest, _)) => *lowest = position.min(*lowest),
+                None if files.contains_key(layer.path().as_bytes()) => {}
+                None => missing.push((position, layer)),
             }
         }
     }
@@ -201,6 +204,23 @@ mod tests {
         let missing = missing_layers(&archive(&files)?)?;
         let missing = Vec::from_iter(missing.iter().map(|(position, it)| (*position, it.size)));
         assert_eq!(missing, [(0, 4), (1, 1), (0, 4), (1, 11)]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_layer_that_platforms_share_has_its_lowest_position() -> io::Result<()> {
+        let [early, late] = [["shared", "a"], ["b", "shared"]].map(|it| document("layers", &it));
+        for order in [[&*early, &*late], [&*late, &*early]] {
+            let index = document("manifests", &order);
+            let paths = order.map(|it| blob(it.as_bytes()).path());
+            let mut files =
+                Vec::from_iter(paths.iter().zip(order).map(|(path, it)| (&**path, it.as_bytes())));
+            files.push(("index.json", index.as_bytes()));
+
+            let missing = missing_layers(&archive(&files)?)?;
+            let shared = missing.iter().filter(|(_, it)| it.digest == blob(b"shared").digest);
+            assert_eq!(Vec::from_iter(shared.map(|(position, _)| *position)), [0]);
+        }
         Ok(())
     }
 
