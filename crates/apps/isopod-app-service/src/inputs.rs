@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Loss, Release, Source};
-use isopod_compose::{FILE_NAMES, normalize_name};
+use isopod_compose::{FILE_NAMES, normalize_name, parse_yaml};
 use isopod_compose_executor::load_source;
 use isopod_transaction::review::{Inputs, ValueSource};
 
@@ -60,10 +60,15 @@ pub fn is_named_by_folder(source: &Source) -> bool {
     // A checkout may be a path of Windows, or the URL of a webhook's repository.
     let checkout = source.checkout.as_ref().unwrap_or(&source.directory).to_string_lossy();
     let folder = checkout.rsplit(['/', '\\']).next().filter(|_| !checkout.contains("://"));
-    let states_name = |line: &str| line.starts_with("name:") || line.starts_with(VARIABLE);
+    // A text that is no YAML is a file of variables.
+    let states_name = |text: &String| {
+        let mut documents = parse_yaml(text, "").into_iter().flatten();
+        documents.any(|document| document.get("name").is_some())
+            || text.lines().any(|line| line.starts_with(VARIABLE))
+    };
     folder.is_some_and(|folder| normalize_name(folder) == source.name)
         && !source.shell.contains_key(VARIABLE)
-        && !source.texts.values().flat_map(|text| text.lines()).any(states_name)
+        && !source.texts.values().any(states_name)
 }
 
 /// Describes where a project's files and variables come from.
@@ -155,6 +160,22 @@ mod tests {
             let application =
                 Application { releases, current: Some(2), ..Application::new("shop") };
             assert_eq!(prevailing_source_id(&application), Some(new));
+        }
+    }
+
+    #[test]
+    fn a_name_counts_in_any_form_of_yaml() {
+        for (text, is_stated) in [
+            ("name: shop\nservices: {}", true),
+            (r#"{"name": "shop", "services": {}}"#, true),
+            ("  'name' : shop\r\n  services: {}", true),
+            ("COMPOSE_PROJECT_NAME=shop", true),
+            ("volumes:\n  data:\n    name: shop", false),
+        ] {
+            let texts = [("compose.yaml".into(), text.to_owned())].into();
+            let directory = "/srv/shop".into();
+            let source = Source { name: "shop".into(), directory, texts, ..Source::default() };
+            assert_eq!(is_named_by_folder(&source), !is_stated, "{text}");
         }
     }
 
