@@ -1,9 +1,10 @@
 # Sourced by scripts/bench: the CPU time of the engine's proxy for a request, beside nginx, Caddy and
 # Traefik, with and without TLS. All have the same backend, certificate and load, and take turns.
+# Then comes its memory after a burst.
 # ROUNDS (5), DURATION (3 seconds) and BYTES (a body of 1024) change the load.
 
 say "Proxy: CPU time for each request"
-need busybox-static curl iproute2 jq procps util-linux
+need busybox-static curl iproute2 jq procps python3 util-linux
 tools=${PROXY_PEERS:-$target/proxy-peers}
 
 # The packages are unpacked, since installing them would start servers on the host.
@@ -27,6 +28,7 @@ fi
 
 cat >"$work/run.sh" <<'END'
 set -eu
+ulimit -n 10000
 ip link set lo up
 echo '127.0.0.1 bench.localhost' >hosts
 mount --bind hosts /etc/hosts
@@ -171,6 +173,19 @@ for scheme in http https; do
             "$(echo "$ratios" | tail -n 1)" "$([ "$name" != nginx ] || echo "(at most 1: $verdict)")"
     done
 done
+
+python3 - <<'EOF'
+import socket, ssl
+context, visitors = ssl.create_default_context(cafile="ca.crt"), []
+for _ in range(3000):
+    visitors.append(context.wrap_socket(socket.create_connection(("127.0.0.1", 8441), 30), server_hostname="bench.localhost"))
+    visitors[-1].sendall(b"GET /page HTTP/1.1\r\nHost: bench.localhost\r\n\r\n")
+    assert visitors[-1].recv(4096).startswith(b"HTTP/1.1 200")
+EOF
+sleep 60
+select_proxy isopod https
+for pid in $pids; do cat "/proc/$pid/status"; done | awk '/^RssAnon/ { mib += $2 / 1024 } END {
+    printf "  a minute after 3,000 TLS connections: %.1f MiB  (at most 10: %s)\n", mib, mib <= 10 ? "held" : "NOT held" }'
 END
 
 # Everything ends with the namespaces.

@@ -49,4 +49,4 @@ def write(name, file_count):
             file = Path(name, "static", str(number % 40), f"{number}.css")
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(f".item{number} {{ order: {number} }}\n" * 4)
-    Path(name, "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+    Path(name, "compose.yaml").write_text(json.dumps({"name": name, "services": services, "volumes": {"data": {}}}))
