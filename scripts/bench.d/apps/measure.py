@@ -50,7 +50,8 @@ def start_hosts():
     if not ON_CLUSTER:
         return
 
-    run("hosts", "service", "a", "isopod", "server", "--token", "secret")
+    # A project's volumes are on the server through which it is deployed, and so are their pods.
+    run("hosts", "service", "a", "isopod", "server", "--token", "secret", "--kubelet-arg", "max-pods=250")
     for host in agents:
         run("hosts", "service", host, "isopod", "agent", "--token", "secret", "--server", "https://192.0.2.1:6443")
     run("hosts", "kubeconfig", "a")
