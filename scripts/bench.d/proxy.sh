@@ -154,6 +154,7 @@ measure() {
 median() { sort -g | awk '{ all[NR] = $1 } END { print (all[int((NR + 1) / 2)] + all[int(NR / 2) + 1]) / 2 }'; }
 
 for scheme in http https; do
+    if [ $scheme = http ]; then bar=0.8; else bar=0.5; fi
     for name in $names; do
         select_proxy "$name" $scheme
         await curl --silent --fail --cacert ca.crt --output answer "$url"
@@ -167,10 +168,10 @@ for scheme in http https; do
     for name in ${names#isopod}; do
         ratios=$(paste "isopod.$scheme" "$name.$scheme" | awk '{ print $1 / $2 }' | sort -g)
         ratio=$(echo "$ratios" | median)
-        verdict=$(awk -v ratio="$ratio" 'BEGIN { print ratio <= 1 ? "held" : "NOT held" }')
+        verdict=$(awk -v ratio="$ratio" -v bar=$bar 'BEGIN { print ratio <= bar ? "held" : "NOT held" }')
         printf '  %-24s %7.1f µs %7.1f µs   ratio %.2f (%.2f to %.2f)  %s\n' "$scheme, beside $name" \
             "$(median <"isopod.$scheme")" "$(median <"$name.$scheme")" "$ratio" "$(echo "$ratios" | head -n 1)" \
-            "$(echo "$ratios" | tail -n 1)" "$([ "$name" != nginx ] || echo "(at most 1: $verdict)")"
+            "$(echo "$ratios" | tail -n 1)" "$([ "$name" != nginx ] || echo "(at most $bar: $verdict)")"
     done
 done
 

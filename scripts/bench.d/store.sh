@@ -248,14 +248,14 @@ notice() {
     head -n 1 "$area/figures" >>"$area/without"
     tail -n +2 "$area/figures" >>"$area/with"
 }
-# noticed TITLE: compares the medians of what was added: a disk that others use hesitates at times.
+# noticed TITLE [BAR]: compares the medians of what was added: a disk that others use hesitates at times.
 noticed() {
     title=$1
     without=$(middle <"$area/without")
     with=$(middle <"$area/with")
     rm "$area/without" "$area/with"
     note "$title: p99 $(field $p99 $with) instead of $(field $p99 $without) ms, p99.9 $(field $p999 $with) instead of $(field $p999 $without) ms"
-    judge "p99.9, ratio" most 3 "$(field $p999 $with)" "$(field $p999 $without)"
+    judge "p99.9, ratio" most "${2:-3}" "$(field $p999 $with)" "$(field $p999 $without)"
 }
 
 for run in $(seq "$runs"); do
@@ -267,7 +267,7 @@ for run in $(seq "$runs"); do
     notice "$mark"
     wait $!
 done
-noticed "compaction of $((keys / 2)) versions"
+noticed "compaction of $((keys / 2)) versions" 2
 judge "p99, ratio" most 2 "$(field $p99 $with)" "$(field $p99 $without)"
 for run in $(seq "$runs"); do
     notice "$area/isopod-1/checkpoint.new" --value-bytes 2048

@@ -195,7 +195,7 @@ def main():
 
     # The first half is left to the compactions that the burst has caused.
     time.sleep(IDLE_S / 2)
-    target_gb = 0.2 if count == 1 else 0.5
+    target_gb = 0.2 if count == 1 else 0.3
     report_writes("idle writes", servers, IDLE_S / 2, target_gb if is_ours else None)
     report_memory("ten minutes later", servers, 100 if is_ours else None)
 
