@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 use isopod_http::listener::Listener;
 use isopod_kube_apiserver::ApiError;
 use isopod_kube_storage::Embedded;
-use isopod_store::{Membership, Store, StoreConfig, StoreError};
+use isopod_store::{Membership, OpenError, Store, StoreConfig, StoreError};
 use isopod_store_peers::{PeerTls, Peers, TlsFiles};
 use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::runtime::{Builder, Handle};
 use tokio::time::{sleep, timeout};
 
 use crate::address::{Standing, may_record, peer_address, peer_urls, urls_to_record};
@@ -83,6 +84,19 @@ pub struct PeerPort {
     listener: Listener,
 }
 
+/// Starts the thread that carries Raft's messages, for the rest of the process. Behind a queue of API
+/// requests, heartbeats would come late, and the retries after each election would lengthen that queue.
+fn start_peer_runtime() -> Result<Handle> {
+    let name = "store-peers";
+    let failed = |source| OpenError::Thread { name, source };
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let handle = runtime.handle().clone();
+
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    thread.spawn(move || runtime.block_on(std::future::pending::<()>())).map_err(failed)?;
+    Ok(handle)
+}
+
 /// The embedded store, and its connections to the other servers.
 pub struct Member {
     options: MemberOptions,
@@ -106,7 +120,7 @@ impl Member {
             },
             Default::default(),
         )?;
-        let peers = Peers::new(tokio::runtime::Handle::current(), tls);
+        let peers = Peers::new(start_peer_runtime()?, tls);
         peers.follow_moves();
         let mut config = StoreConfig {
             name: options.name.clone(),
