@@ -3,6 +3,7 @@
 //! A server counts as usable while `/readyz` succeeds. That covers one that is down, one that
 //! cannot be reached, and one that is cut off from the quorum and would serve a stale cache.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -123,10 +124,20 @@ async fn find_alternative(transport: &Transport, patience: Duration) -> Option<A
         return None;
     }
 
-    let answer = timeout(patience, transport.send(readiness_request(&dialer)?)).await;
-    if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
-        return None;
+    let request = readiness_request(&dialer)?;
+    let own = async { transport.send(request).await.is_ok_and(|it| it.status().is_success()) };
+    let mut own = pin!(own);
+    let has_timed_out = match timeout(patience, &mut own).await {
+        Ok(true) => return None,
+        Ok(false) => false,
+        Err(_) => true,
+    };
+
+    // A busy server answers late. To leave it would end all watches, and their new lists would
+    // make it, or the next one, busier still.
+    tokio::select! {
+        biased;
+        true = own, if has_timed_out => None,
+        ready = find(&dialer, Need::Ready) => Some(Alternative { ready: ready?, has_timed_out }),
     }
-    let ready = find(&dialer, Need::Ready).await?;
-    Some(Alternative { ready, has_timed_out: answer.is_err() })
 }

@@ -40,6 +40,10 @@ impl Cluster {
         Ok(())
     }
 
+    pub(crate) fn signal(&self, signal: rustix::process::Signal) -> Result<()> {
+        Ok(self.process.iter().try_for_each(|process| process.signal(signal))?)
+    }
+
     /// Kills the server if it runs, and starts it on the same data and another port.
     pub(crate) fn restart(&mut self, flags: &[&str]) -> Result<()> {
         self.kill()?;
