@@ -161,7 +161,8 @@ pub(super) async fn update(
     let mut expected =
         candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
     // Replicated volumes leave a lost machine long before its Node shows the loss.
-    if !is_last_resort && worker.has_replicated_volume.load(Ordering::Relaxed) {
+    let may_fail_over = worker.has_replicated_volume.load(Ordering::Relaxed);
+    if !is_last_resort && may_fail_over {
         expected = reachable(expected).await;
     }
     let mut nodes = expected.clone();
@@ -173,7 +174,10 @@ pub(super) async fn update(
     }
 
     let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
-    check_none_is_silent(reference, &expected, &offers, own.as_ref(), &lacking)?;
+    // A machine whose disk hangs accepts connections and stays ready, but may never answer.
+    if !(may_fail_over && own.is_some()) {
+        check_none_is_silent(reference, &expected, &offers, own.as_ref(), &lacking)?;
+    }
 
     // Removing the original is the way back to the registry's image.
     let is_withdrawn = |offer: &Offer| {
