@@ -1,4 +1,4 @@
-//! Notices a lost machine within seconds, in a cluster with replicated volumes.
+//! Notices a lost machine within seconds, in a cluster with replicated volumes or DNS failover.
 //!
 //! Every server probes, so that a new Raft leader knows at once. Only the leader acts, so two
 //! servers that cannot reach each other do not take the Leases in turn.
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use isopod_base::chain;
-use isopod_kube_client::{Client, Error, Informer, Object, Query, Resource};
+use isopod_kube_client::{Client, Error, Informer, Key, Object, Query, Resource};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use isopod_store::Store;
@@ -54,16 +54,23 @@ enum Target {
     Node(String),
 }
 
-/// Probes the other machines for as long as the cluster has replicated volumes.
+/// Probes the other machines for as long as the cluster has replicated volumes or a DNS provider.
+/// With the latter, visitors follow in seconds, and must not reach the lost machine's replicas.
 pub async fn detect_losses(client: &Client, options: &DetectorOptions<'_>) -> Infallible {
-    let groups = Informer::start(client, &Resource::SECRETS, isopod_kube_replicas::records_query());
+    let providers = Query::named(&Key::new("kube-system", "isopod-dns-providers"));
+    let reasons = [isopod_kube_replicas::records_query(), providers]
+        .map(|query| Informer::start(client, &Resource::SECRETS, query));
     let changed = Arc::new(Notify::new());
-    let notifier = Arc::clone(&changed);
-    groups.on_change(move |_| notifier.notify_one());
+    for reason in &reasons {
+        let notifier = Arc::clone(&changed);
+        reason.on_change(move |_| notifier.notify_one());
+    }
+
+    let is_needed = || reasons.iter().any(|reason| !reason.list().is_empty());
     loop {
         changed.notified().await;
-        if !groups.list().is_empty() {
-            probe_while(client, options, || !groups.list().is_empty()).await;
+        if is_needed() {
+            probe_while(client, options, is_needed).await;
         }
     }
 }
