@@ -7,18 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::is_up;
 use isopod_kube_operations::relocation::probe::{Outcome, Probe};
+use isopod_kube_operations::relocation::room::can_run;
 use isopod_kube_operations::simulate::SIMULATED;
 use isopod_kube_types::core::{
     Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, PullPolicy, TaintEffect,
 };
 use isopod_kube_types::storage::StorageClass;
-use isopod_kube_types::{ConditionType, Json, Kind, Meta};
+use isopod_kube_types::{ConditionType, Json, Kind, Meta, lean};
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_kube_workload::extension::SINGLETON;
 use isopod_registry::Reference;
@@ -66,6 +67,7 @@ pub(super) async fn keep_together(
 
     let placed = existing.iter().filter_map(|it| Some((it.name(), it.annotation(SELECTED_NODE)?)));
     let chosen = choose(application, &placed.collect(), &nodes, own_node);
+    let mut new_homes = BTreeSet::new();
     for (name, object) in &mut application.claims {
         let mut claim: PersistentVolumeClaim = view(object);
         let is_its_class = |class: &&StorageClass| match &claim.spec.storage_class_name {
@@ -77,8 +79,33 @@ pub(super) async fn keep_together(
         if let Some(node) = chosen.get(name).filter(|_| is_local) {
             claim.metadata.annotations.insert(SELECTED_NODE, node);
             *object = claim.to_json();
+            if existing.iter().all(|it| it.name() != name) {
+                new_homes.insert(node.as_str());
+            }
         }
     }
+
+    for node in nodes.iter().filter(|node| new_homes.contains(node.name())) {
+        let is_here = |claim: &str| chosen.get(claim).is_some_and(|it| it == node.name());
+        let controllers = application.services.iter().map(rollout::controller);
+        let tied = controllers.map(view::<Controller>).filter(|it| it.claims().any(is_here));
+        check_pod_limit(client, query, node, tied.count()).await?;
+    }
+    Ok(())
+}
+
+/// Fails if a node could not run `count` pods of a project beside the others. Their volumes would
+/// tie them to it, so they would wait for ever.
+async fn check_pod_limit(client: &Client, own: &Query, node: &Node, count: usize) -> Result<()> {
+    let on_node = Query::with_fields(format!("spec.nodeName={}", node.name()));
+    let mut others: Vec<lean::Pod> = list_if_allowed(client, &on_node).await?;
+    others.retain(|pod| pod.is_active() && pod.namespace() != own.namespace);
+    ensure!(
+        can_run(node, others.len() + count),
+        "the new volumes belong on {}, which would exceed its limit of pods: deploy through another \
+         server, or give this one a higher `--kubelet-arg max-pods=N`",
+        node.name()
+    );
     Ok(())
 }
 

@@ -89,7 +89,7 @@ fn lack_of_room(standby: &Node, present: &[Pod], pods: &[Pod]) -> Option<String>
     for pod in pods.iter().filter(|pod| admits(standby, pod)) {
         if room.candidates(pod).is_empty() {
             return Some(format!(
-                "{} lacks the processors or memory for the pod {}, or has a pod that excludes it",
+                "{} lacks the processors or memory for the pod {}, is at its limit of pods, or has a pod that excludes it",
                 standby.name(),
                 pod.name()
             ));

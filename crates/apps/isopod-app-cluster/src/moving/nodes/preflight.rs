@@ -46,8 +46,9 @@ pub(super) async fn check(
         nodes.retain(|node| only_node(pod).is_none_or(|name| name == node.name()));
         let Some(first) = nodes.first() else {
             let place = only_node(pod).unwrap_or("every other node");
-            let reason =
-                format!("{place} lacks the processors or memory, or has a pod that excludes it");
+            let reason = format!(
+                "{place} lacks the processors or memory, is at its limit of pods, or has a pod that excludes it"
+            );
             obstacles.push(Obstacle { pod: pod.key(), reason, may_need_login: false });
             continue;
         };

@@ -1,7 +1,7 @@
 //! Finds the nodes that can take a pod. It does no IO.
 //!
-//! It knows a pod's rules for nodes, its requests for processors and memory, its host ports and its
-//! anti-affinity within a namespace. The scheduler may have further objections.
+//! It knows a pod's rules for nodes, its requests for processors and memory, its host ports, its
+//! anti-affinity within a namespace, and the nodes' limits of pods. The scheduler may have further objections.
 
 use isopod_kube_planner::effective_requests;
 use isopod_kube_types::Meta;
@@ -34,7 +34,8 @@ impl<'a> Room<'a> {
             let fits = |resource| request(pod, resource) <= free(node, others, resource).max(0);
             let has_conflict =
                 || others.iter().any(|other| excludes(pod, other) || excludes(other, pod));
-            if admits(node, pod) && fits("cpu") && fits("memory") && !has_conflict() {
+            let has_room = fits("cpu") && fits("memory") && can_run(node, others.len() + 1);
+            if admits(node, pod) && has_room && !has_conflict() {
                 found.push((*node, free(node, others, "memory")));
             }
         }
@@ -48,6 +49,11 @@ impl<'a> Room<'a> {
             pods.push(pod);
         }
     }
+}
+
+/// Reports whether a node's limit allows so many pods.
+pub fn can_run(node: &Node, pod_count: usize) -> bool {
+    node.status.allocatable.get("pods").is_none_or(|limit| pod_count as i128 <= limit.units())
 }
 
 /// Returns a pod's request: CPU in millicores, memory in bytes.
@@ -102,6 +108,18 @@ mod tests {
         };
         for (address, expected) in [("", true), ("0.0.0.0", true), ("10.0.0.2", false)] {
             assert_eq!(excludes(&binding(address), &binding("10.0.0.1")), expected, "{address}");
+        }
+    }
+
+    #[test]
+    fn a_node_at_its_limit_of_pods_takes_none() {
+        let pods = ['a', 'b'].map(|node| pod(node, json!({})));
+        for (limit, expected) in [("1", 0), ("2", 1)] {
+            let ready = json!([{"type": "Ready", "status": "True"}]);
+            let status = json!({"allocatable": {"pods": limit}, "conditions": ready});
+            let node = json!({"metadata": {"name": "b"}, "status": status});
+            let nodes = [crate::objects::decode(&node).unwrap()];
+            assert_eq!(Room::new(&nodes, &pods).candidates(&pods[0]).len(), expected, "{limit}");
         }
     }
 
