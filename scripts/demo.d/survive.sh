@@ -23,9 +23,13 @@ show isopod kubectl get nodes
 say "2. An application that syncs each entry to two volumes, and then acknowledges it"
 write_shop
 show cat shop/compose.yaml
+export PAUSE_S=0.1
 show isopod up --cluster --volume-size 48Mi shop
 recovers
 show isopod cluster volumes list
+note "Waiting for 500 acknowledged writes."
+# shellcheck disable=SC2016 # `eventually` expands it.
+eventually '[ $(wc -l <acknowledged) -ge 500 ]'
 
 lost=$(group primary)
 say "3. v$lost, which runs it, loses power"

@@ -155,20 +155,51 @@ vm_on() (
 # vm_signal SIGNAL N: STOP pauses a machine, and CONT resumes it.
 vm_signal() { kill "-$1" "$(cat "v$2.pid")"; }
 
-# vm_off N: cuts a machine's power.
-vm_off() { vm_signal KILL "$1" && await_exit "$(cat "v$1.pid")"; }
+# vm_off N...: cuts the power of machines at one moment.
+vm_off() {
+    for each; do vm_signal KILL "$each" || return; done
+    for each; do await_exit "$(cat "v$each.pid")"; done
+}
+
+# vm_boot N...: powers machines on, and waits for their shells. An emulated kernel sometimes hangs
+# before isopod starts, so one that takes over two minutes is reset, once.
+vm_boot() {
+    for each; do vm_on "$each"; done
+    for each; do
+        await_shell "$each" && continue
+        echo "v$each has not booted, and is reset: $(tail -n 5 "v$each.console")" >&2
+        vm_off "$each" && vm_on "$each" && await_shell "$each" || return
+    done
+}
+
+await_shell() {
+    boot_deadline=$(($(date +%s) + 120))
+    until VM_TIMEOUT_S=10 vm "$1" true >/dev/null 2>&1; do
+        [ "$(date +%s)" -lt $boot_deadline ] || return
+        sleep 1
+    done
+}
 
 # await_exit PID: waits until every thread of a process is gone or a zombie.
 await_exit() { while grep -qs '^State:.[^Z]' "/proc/$1"/task/*/status; do sleep 0.1; done; }
 
 # vm_break_disk N: makes all IO on the disk of the volumes fail, until the next power-on.
-vm_break_disk() { echo drive_del storage | socat -t 5 - "UNIX:v$1.monitor" >/dev/null; }
+vm_break_disk() { monitor "$1" drive_del storage; }
+
+# vm_limit_disk N BYTES: limits the bytes a second of that disk. With 1 it hangs, and 0 lifts the limit.
+vm_limit_disk() { monitor "$1" block_set_io_throttle storage "$2" 0 0 0 0 0; }
+
+monitor() (
+    socket=v$1.monitor
+    shift
+    echo "$*" | socat -t 1 - "UNIX:$socket" >/dev/null
+)
 
 # vm N SCRIPT: runs a script on a machine, and fails if the script does. The shell on port 23 cannot
 # pass on an exit status, so it prints "status N" as the last line.
 vm() {
     answer=$(printf '(set -e; %s\n) </dev/null 2>&1; echo "status $?"; exit\n' "$2" |
-        socat -t 900 - "TCP:192.0.2.10$1:23,connect-timeout=3") || return
+        socat -t "${VM_TIMEOUT_S:-900}" - "TCP:192.0.2.10$1:23,connect-timeout=3") || return
     printf '%s\n' "$answer" | sed '$d'
     [ "${answer##*status }" = 0 ]
 }

@@ -44,10 +44,9 @@ start_agents() {
     for system; do
         count=$((count + 1))
         vm_create $count "$system" agent 'server: https://192.0.2.1:6443' || return
-        vm_on $count
     done
     # shellcheck disable=SC2046
-    await_nodes $(seq $count)
+    vm_boot $(seq $count) && await_nodes $(seq $count)
 }
 
 # start_cluster 'SYSTEM...' [FLAG...]: starts one server with these flags, and its agents.
@@ -63,8 +62,7 @@ start_with_host_os() {
     add_busybox || return
     vm_create 1 trixie server 'disable: [traefik, servicelb, metrics-server]' || return
     vm_create 2 host-os agent || return
-    vm_on 1 && vm_on 2 && eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' >$KUBECONFIG" &&
-        sed -i s/127.0.0.1/192.0.2.101/ "$KUBECONFIG" && await_nodes 1 2 && add_voters 192.0.2.101 b c &&
+    vm_on 1 && vm_on 2 && fetch_kubeconfig && await_nodes 1 2 && add_voters 192.0.2.101 b c &&
         vm 2 'mkdir -p /tmp/bb/bin; cp /usr/bin/busybox /tmp/bb/bin; chroot /tmp/bb /bin/busybox --install -s /bin
             tar -C /tmp/bb -c . | isopod import --change "ENV PATH=/bin" - bb'
 }
@@ -82,6 +80,25 @@ start_machines() {
         add_voters 192.0.2.1 b c && start_agents "$@"
 }
 
+# start_emulated_servers SYSTEM SYSTEM SYSTEM: the same with a server inside each VM. Each needs a core.
+start_emulated_servers() {
+    touch no-hosts
+    # These are the manual's timers for slow machines. Emulated, the default heartbeats take a third of a processor.
+    settings=$(printf '%s\n' 'disable: [metrics-server]' 'etcd-arg: [election-timeout=5000, heartbeat-interval=500]')
+    vm_create 1 "$1" server "$settings" && vm_boot 1 && fetch_kubeconfig && await_nodes 1 || return
+    for number in 2 3; do
+        shift
+        vm_create $number "$1" server "$settings" 'server: https://192.0.2.101:6443' && vm_boot $number &&
+            await_nodes $number && eventually has_members $number || return
+    done
+    # From now on it names all servers, so commands outlive the first.
+    eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' | grep 192.0.2.103" && fetch_kubeconfig
+}
+
+fetch_kubeconfig() {
+    eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' >$KUBECONFIG" && sed -i s/127.0.0.1/192.0.2.101/ "$KUBECONFIG"
+}
+
 # add_voters ADDRESS SERVER WITNESS: gives a sole server a quorum that outlives it, on two new hosts without nodes.
 add_voters() {
     hosts create "$2" "$3" && hosts service "$2" isopod server --disable-agent --token secret --server "https://$1:6443" &&
@@ -91,20 +108,18 @@ add_voters() {
 
 has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }
 
-# host_of N: prints the simulated host that belongs to the machine N.
-host_of() { echo "$1" | tr 123 abc; }
+# hosts_of N...: prints the simulated hosts that belong to these machines, if they have any.
+hosts_of() { [ -e no-hosts ] || echo "$@" | tr 123 abc; }
 
-# machine_signal SIGNAL N...: signals the VM and the simulated host of each machine.
+# machine_signal SIGNAL N: signals the VM and the simulated host of a machine.
 machine_signal() {
-    signal=$1
-    shift
     read -r _ _ _ cgroup <"$HOSTS_DIR/hierarchies"
-    for each; do
-        vm_signal "$signal" "$each" || return
+    vm_signal "$1" "$2" || return
+    for host in $(hosts_of "$2"); do
         # nsenter stops itself when it sees that its child has stopped, so it may need a second CONT.
         for _ in 1 2; do
             # A process may have ended since it was listed.
-            xargs kill "-$signal" <"$cgroup/$HOSTS_CGROUP/$(host_of "$each")/init/cgroup.procs" || :
+            xargs kill "-$1" <"$cgroup/$HOSTS_CGROUP/$host/init/cgroup.procs" || :
             sleep 0.5
         done
     done
@@ -112,18 +127,14 @@ machine_signal() {
 
 # machine_off N...: cuts the power of these machines at one moment.
 machine_off() {
-    for each; do vm_signal STOP "$each" && ip link set "port$each" down || return; done
-    for each; do
-        vm_off "$each" || return
-        hosts power-off "$(host_of "$each")" || return
-    done
+    for each; do vm_signal STOP "$each" && { [ -e no-hosts ] || ip link set "port$each" down; } || return; done
+    vm_off "$@" || return
+    for host in $(hosts_of "$@"); do hosts power-off "$host" || return; done
 }
 
 machine_on() {
-    for each; do
-        vm_on "$each"
-        hosts power-on "$(host_of "$each")" || return
-    done
+    for host in $(hosts_of "$@"); do hosts power-on "$host" || return; done
+    vm_boot "$@"
 }
 
 # Writes the project of a writer. It syncs each entry to two volumes, and then acknowledges it to this side of the
@@ -137,7 +148,7 @@ services:
   writer:
     image: bb
     restart: always
-    environment: [VERSION]
+    environment: [VERSION, PAUSE_S]
     stop_grace_period: 1s
     volumes: [orders:/orders, ./uploads:/uploads]
     command:
@@ -145,7 +156,7 @@ services:
       - -c
       - |
         store() { echo $$entry | dd conv=fsync status=none >>$$1/log; }
-        while sleep 1; read entry </proc/sys/kernel/random/uuid; do
+        while sleep $${PAUSE_S:-1}; read entry </proc/sys/kernel/random/uuid; do
           store /orders && store /uploads && echo $$entry | nc -w 2 192.0.2.254 9000
         done
 volumes: {orders: {}}

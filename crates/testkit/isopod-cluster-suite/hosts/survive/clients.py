@@ -14,8 +14,8 @@ MACHINES = (1, 2, 3)
 CONNECT_TIMEOUT_S = 2
 # Long, so that a late acknowledgement from a frozen or paused primary is still recorded.
 ANSWER_TIMEOUT_S = 300
-# The most unanswered writes of one client through one machine.
-WAITING_MAX = 4
+# The most unanswered writes of one client through one machine. Older ones may hang for good, and do not count.
+WAITING_MAX, WAITING_S = 4, 60
 FAILURES = (OSError, ValueError, http.client.HTTPException)
 
 
@@ -31,7 +31,6 @@ class Client(ABC):
         self.journal.touch()
         # The times at which each acknowledged write was sent and answered.
         self.times: list[tuple[float, float]] = []
-        self.slots = {machine: threading.Semaphore(WAITING_MAX) for machine in MACHINES}
 
     @abstractmethod
     def write(self, machine: int, number: int) -> None:
@@ -43,13 +42,17 @@ class Client(ABC):
 
     def run(self) -> None:
         """Writes for ever, also through machines that are cut off from the others."""
+        attempts: list[tuple[int, float, threading.Thread]] = []
         for machine in itertools.cycle(MACHINES):
-            slots = self.slots[machine]
-            if slots.acquire(blocking=False):
-                threading.Thread(target=self._attempt, args=(machine, slots), daemon=True).start()
+            now = time.monotonic()
+            attempts = [(to, sent, it) for to, sent, it in attempts if it.is_alive() and now - sent < WAITING_S]
+            if sum(to == machine for to, _, _ in attempts) < WAITING_MAX:
+                attempt = threading.Thread(target=self._attempt, args=(machine,), daemon=True)
+                attempt.start()
+                attempts.append((machine, now, attempt))
             time.sleep(self.interval_s)
 
-    def _attempt(self, machine: int, slots: threading.Semaphore) -> None:
+    def _attempt(self, machine: int) -> None:
         number = time.time_ns() // 1000
         sent = time.monotonic()
         with contextlib.suppress(*FAILURES):
@@ -57,7 +60,6 @@ class Client(ABC):
             with self.journal.open("a") as file:
                 file.write(f"{number}\n")
             self.times.append((sent, time.monotonic()))
-        slots.release()
 
     def acknowledged(self) -> set[int]:
         """Returns the journal."""

@@ -1,4 +1,4 @@
-"""Takes the shop and a SQLite application through 30 faults, and fails if a write is lost.
+"""Takes the shop and a SQLite application through 34 faults, and fails if a write is lost.
 
 It runs in the directory of the machines that setup.sh has started. Each fault adds its outages to
 the file `outages`, and a second run goes on after the last of them.
@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from clients import FAILURES, MACHINES, Client, Notes, Redis, Shop
+from steps import describe_steps
 
 PATIENCE_S = 900
 # Long enough for DRBD, the store and the node's Lease to notice.
@@ -29,6 +30,8 @@ class Fault:
 
     begin: str
     end: str = "hosts heal"
+    # It runs before the fault, whose outage is counted from then on.
+    prepare: str = ":"
     # Whether the applications must serve while it lasts.
     is_survivable: bool = True
 
@@ -43,6 +46,11 @@ FAULTS = {
     "killed": Fault("machine_off $v", "machine_on $v"),
     "paused": Fault("machine_signal STOP $v", "machine_signal CONT $v"),
     "disk fails": Fault("vm_break_disk $v", "machine_off $v; vm_new_disk $v; machine_on $v"),
+    "disk hangs": Fault("vm_limit_disk $v 1", "vm_limit_disk $v 0"),
+    # The drain makes $p the primary, and leaves $v as its cordoned standby.
+    "successor killed after a drain": Fault(
+        "machine_off $p", "machine_on $p; eventually isopod kubectl uncordon v$v", prepare="drain $v"
+    ),
     "isolated": Fault(cut("vp", "pv", "vt", "tv")),
     "cannot send": Fault(cut("vp", "vt")),
     "cannot receive": Fault(cut("pv", "tv")),
@@ -55,13 +63,14 @@ FAULTS = {
 }
 
 # The faults that no primary outlives.
-FATAL = ["killed", "paused", "disk fails", "isolated", "cannot send", "cannot receive"]
+FATAL = ["killed", "paused", "disk fails", "disk hangs", "isolated", "cannot send", "cannot receive"]
 # The faults of one link, after which the victim still reaches another machine.
 PARTIAL = ["cut from its peer", "cut from the third", "cannot send to its peer"]
 
 # Each entry is a fault, and the project and the role of its victim.
 PLAN = [
-    *((name, "shop", "primary") for name in ["killed", "paused", "disk fails", "isolated"]),
+    *((name, "shop", "primary") for name in ["killed", "disk hangs", "successor killed after a drain", "paused"]),
+    *((name, "shop", "primary") for name in ["disk fails", "isolated"]),
     ("all lose power", "shop", "primary"),
     *((name, "shop", "standby") for name in [*FATAL, *PARTIAL, "DRBD's ports blocked", "all isolated"]),
     *((name, "notes", "primary") for name in [*FATAL, *PARTIAL]),
@@ -131,20 +140,25 @@ def inject(clients: list[Client], name: str, project: str, role: str) -> str:
     variables = f"v={victim} p={peer} t={sum(MACHINES) - victim - peer}"
     fault = FAULTS[name]
 
-    began = time.monotonic()
+    shell(f"{variables}; {fault.prepare}")
+    await_writes(clients)
+
+    began, began_at = time.monotonic(), time.time()
     shell(f"{variables}; {fault.begin}")
     time.sleep(FAULT_MIN_S)
     if fault.is_survivable:
         await_writes(clients)
+    served_at = time.time()
     shell(f"{variables}; {fault.end}")
     await_health(clients)
 
+    steps = describe_steps(shell, began_at, served_at)
     outages = ", ".join(f"{client.name} {client.outage_s(began):.0f} s" for client in clients)
     count = sum(verify(client) for client in clients)
     moved = [key for key, group in sorted(groups().items()) if group["primary"] != before[key]["primary"]]
     if role == "primary" and name in FATAL and project not in moved:
         sys.exit(f"{project} has not failed over, so the fault has had no effect: {name}")
-    return f"v{victim}, {role} of {project}\t{name}\t{outages}\tfailed over: {moved}\t{count} writes kept"
+    return f"v{victim}, {role} of {project}\t{name}\t{outages}\t{steps}\tfailed over: {moved}\t{count} writes kept"
 
 
 def main() -> None:

@@ -13,6 +13,6 @@ build_applications() {
 
 deploy_applications() {
     for project in notes shop; do
-        on a isopod up --cluster --volume-size 64Mi --wait-timeout 900 $project || return
+        isopod up --cluster --volume-size 64Mi --wait-timeout 900 $project || return
     done
 }
