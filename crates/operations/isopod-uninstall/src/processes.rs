@@ -36,7 +36,24 @@ impl Process {
     pub(crate) fn all() -> Vec<Self> {
         let directories = entries(Path::new("/proc"));
         let pids = directories.iter().filter_map(|path| path.file_name()?.to_str()?.parse().ok());
-        pids.filter(|pid| *pid != std::process::id().cast_signed()).filter_map(Self::read).collect()
+        let others = pids.filter(|pid| *pid != std::process::id().cast_signed());
+        let mut all = Vec::from_iter(others.filter_map(Self::read));
+
+        let parts = Vec::from_iter(all.iter().filter(|it| !it.part.is_empty()).cloned());
+        for process in &mut all {
+            if process.is_renamed_parent(&parts) {
+                process.part = process.arguments.remove(0);
+            }
+        }
+        all
+    }
+
+    /// Returns whether it is a copy of isopod under another name, which only its children show.
+    fn is_renamed_parent(&self, parts: &[Self]) -> bool {
+        let mut children = parts.iter().filter(|part| part.parent == self.pid);
+        self.part.is_empty()
+            && !self.arguments.is_empty()
+            && children.any(|child| is_same_file(&child.file("exe"), &self.file("exe")))
     }
 
     pub(crate) fn read(pid: i32) -> Option<Self> {

@@ -48,4 +48,6 @@ await is hello get 80
 await is hello by_name
 is "$before" sockets
 
-isopod uninstall --purge --yes
+# The server's file has another name. Left running, it would start its parts again.
+isopod uninstall --purge --yes | tee uninstall.log
+grep -Fx "stop isopod server (process $server)" uninstall.log
