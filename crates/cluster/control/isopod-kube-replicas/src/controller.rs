@@ -174,22 +174,29 @@ impl Controller<'_> {
         let mut spares = self.candidates(&pods);
         spares.retain(|node| record.roles.member(node).is_none());
         let report = record.reports.get(group.primary());
-        let is_failing = |node: &str| record.reports.get(node).is_some_and(|it| it.is_failing);
         let primary = self.health_for(group.primary(), &pods);
         let standby = match primary {
             // One pod that cannot follow must not keep the others down.
             Health::Down | Health::Removed => self.health(group.standby()),
-            _ if is_failing(group.primary()) => self.health(group.standby()),
+            _ if group.is_failing(group.primary()) => self.health(group.standby()),
             Health::Open | Health::Cordoned => self.health_for(group.standby(), &pods),
+        };
+        let standby = match group.standby_obstacle() {
+            Some(obstacle) if standby == Health::Open && primary == Health::Open => {
+                // Any other node may lack the same, and the copy would wander for ever.
+                spares.retain(|node| Some(node) == obstacle.replacement.as_ref());
+                Health::Cordoned
+            }
+            _ => standby,
         };
         let primary_node = self.nodes.get(&Key::new("", group.primary()));
         let is_shutting_down = primary_node.is_some_and(|node| shutdown::is_announced(&node));
         let survey = Survey {
             primary,
             is_primary_sound: report.is_some_and(|it| it.is_complete && it.problem.is_none()),
-            is_primary_failing: is_failing(group.primary()),
+            is_primary_failing: group.is_failing(group.primary()),
             standby,
-            is_standby_failing: is_failing(group.standby()),
+            is_standby_failing: group.is_failing(group.standby()),
             spare: spares.first().map(String::as_str),
             is_spare_fit: spares.first().is_some_and(|node| self.can_run(node, &pods)),
             are_pods_settled: self.are_pods_settled(group) && !is_shutting_down,

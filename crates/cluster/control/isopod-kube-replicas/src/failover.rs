@@ -62,18 +62,36 @@ impl Group {
         Ok((nodes, pods))
     }
 
-    /// Records why the standby could not start the pods, as for a lack of room or of an image.
+    /// Records why the standby could not start the pods, as for a lack of room or of an image, and a
+    /// `replacement` that could.
     pub async fn set_standby_obstacle(
         &self,
         client: &Client,
         reason: Option<String>,
+        replacement: Option<String>,
     ) -> Result<()> {
         let standby_obstacle =
-            reason.map(|reason| Obstacle { node: self.standby().into(), reason });
+            reason.map(|reason| Obstacle { node: self.standby().into(), reason, replacement });
         if standby_obstacle != self.record.standby_obstacle {
             self.swap(client, Record { standby_obstacle, ..self.record.clone() }).await?;
         }
         Ok(())
+    }
+
+    /// Reports whether a node could get a copy in place of the standby.
+    #[must_use]
+    pub fn is_spare(&self, node: &Node) -> bool {
+        self.record.roles.member(node.name()).is_none() && crate::report::obstacle(node).is_none()
+    }
+
+    /// Returns the recorded obstacle, if it concerns the present standby.
+    pub(crate) fn standby_obstacle(&self) -> Option<&Obstacle> {
+        self.record.standby_obstacle.as_ref().filter(|it| it.node == self.standby())
+    }
+
+    /// Reports whether a member's copy cannot serve, or has lately lost its role for that reason.
+    pub(crate) fn is_failing(&self, node: &str) -> bool {
+        self.record.reports.get(node).is_some_and(|report| report.is_failing)
     }
 
     fn problems_among(&self, nodes: &[Node], pods: &[Arc<Pod>]) -> Vec<String> {
@@ -91,9 +109,8 @@ impl Group {
 
     fn unfit_standby(&self, nodes: &[Node], pods: &[Arc<Pod>]) -> Option<String> {
         let name = self.standby();
-        let recorded = self.record.standby_obstacle.as_ref().filter(|it| it.node == name);
         let found = obstacle(name, nodes.iter().find(|node| node.name() == name), pods);
-        let obstacle = found.or_else(|| Some(recorded?.reason.clone()))?;
+        let obstacle = found.or_else(|| Some(self.standby_obstacle()?.reason.clone()))?;
         Some(format!("the volumes of {} cannot fail over: {obstacle}", self.title()))
     }
 
@@ -161,7 +178,7 @@ mod tests {
             let roles = Roles { state: State::Current, ..Roles::new("a", "b") };
             let mut record = Record::new("shop", "", 7700, roles, 100);
             record.standby_obstacle =
-                Some(Obstacle { node: name.into(), reason: "no room".into() });
+                Some(Obstacle { node: name.into(), reason: "no room".into(), replacement: None });
             assert_eq!(Group::new(record, "uid").problems_among(&nodes, &[]).len(), count);
         }
     }

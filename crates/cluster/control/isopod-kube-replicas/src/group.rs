@@ -81,6 +81,9 @@ pub(crate) struct Record {
 pub(crate) struct Obstacle {
     pub(crate) node: String,
     pub(crate) reason: String,
+    /// A third node that has the room and the images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replacement: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

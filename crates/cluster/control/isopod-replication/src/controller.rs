@@ -86,8 +86,9 @@ fn handover(roles: &Roles, survey: &Survey<'_>) -> Option<Handover> {
     let needs_rescue = survey.is_primary_failing && !survey.is_standby_failing;
     match (survey.primary, survey.standby) {
         (Health::Down | Health::Removed, Health::Open) => Some(Handover::Forced),
-        // A planned handover would wait for an unmount that never ends.
-        (_, Health::Open) if needs_rescue => Some(Handover::Forced),
+        // A planned handover would wait for an unmount that never ends. After a drain the standby is
+        // cordoned, and that must not keep the application down.
+        (_, Health::Open | Health::Cordoned) if needs_rescue => Some(Handover::Forced),
         (Health::Cordoned, Health::Open) if is_draining => Some(Handover::Planned),
         _ => None,
     }

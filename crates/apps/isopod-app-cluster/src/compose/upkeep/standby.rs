@@ -1,5 +1,5 @@
 //! Has the standby of replicated volumes fetch the images that it would run after a failover, and
-//! records it if the standby lacks one of those, or the room for the pods.
+//! records it if the standby lacks one of those, or the room for the pods. It then names a replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -39,18 +39,49 @@ impl Prefetcher {
             let Some(standby) = standby.filter(|node| is_usable(node)) else { continue };
 
             let pods = pods_of(client, &group).await?;
-            let on_standby = Query::with_fields(format!("spec.nodeName={}", standby.name()));
-            let present: Vec<Pod> = objects::list(client, &on_standby).await?;
-            let missing_image = self.fetch_images(client, standby, &pods).await?;
+            let obstacle = self.obstacle(client, standby, &pods).await?;
+            let mut replacement = None;
+            if obstacle.is_some() {
+                let spares = round.nodes.iter().filter(|node| group.is_spare(node));
+                replacement = self.first_fit(client, spares.collect(), &pods).await?;
+            }
 
-            let obstacle = lack_of_room(standby, &present, &pods).or(missing_image);
-            match group.set_standby_obstacle(client, obstacle).await {
+            match group.set_standby_obstacle(client, obstacle, replacement).await {
                 // The next round sees the changed record.
                 Err(Error::Api(error)) if error.is_conflict() => {}
                 recorded => recorded?,
             }
         }
         Ok(())
+    }
+
+    /// Describes why a node could not start the pods that it admits.
+    async fn obstacle(
+        &mut self,
+        client: &Client,
+        node: &Node,
+        pods: &[Pod],
+    ) -> Result<Option<String>> {
+        let on_node = Query::with_fields(format!("spec.nodeName={}", node.name()));
+        let present: Vec<Pod> = objects::list(client, &on_node).await?;
+        let missing_image = self.fetch_images(client, node, pods).await?;
+        Ok(lack_of_room(node, &present, pods).or(missing_image))
+    }
+
+    /// Returns the name of the first node that could start all of the pods.
+    async fn first_fit(
+        &mut self,
+        client: &Client,
+        nodes: Vec<&Node>,
+        pods: &[Pod],
+    ) -> Result<Option<String>> {
+        for node in nodes {
+            let admits_all = pods.iter().all(|pod| admits(node, pod));
+            if admits_all && self.obstacle(client, node, pods).await?.is_none() {
+                return Ok(Some(node.name().to_owned()));
+            }
+        }
+        Ok(None)
     }
 
     /// Makes the standby fetch the pods' images, and describes the first that it cannot get.

@@ -21,14 +21,16 @@ const OVERRIDE_AFTER: Duration = Duration::from_secs(5);
 
 impl Controller<'_> {
     /// Gives the waiting pods of the group's namespace a toleration of cordons, while the primary is
-    /// cordoned and alone. That includes pods without a volume, for which no other node may be left.
+    /// cordoned and no other copy can serve. That includes pods without a volume, for which no other node
+    /// may be left.
     pub(super) async fn override_cordon(&self, group: &Group) -> Result<()> {
         let is_alone = match self.degraded_since.get(group.id()) {
             Some((Degradation::OutOfTouch(_), since)) => since.elapsed() >= OVERRIDE_AFTER,
             Some((Degradation::Unfit(_), _)) | None => false,
         };
+        let is_only_usable = is_alone || group.is_failing(group.standby());
         let primary = self.nodes.get(&Key::new("", group.primary()));
-        if !is_alone || !primary.is_some_and(|node| node.spec.unschedulable) {
+        if !is_only_usable || !primary.is_some_and(|node| node.spec.unschedulable) {
             return Ok(());
         }
 

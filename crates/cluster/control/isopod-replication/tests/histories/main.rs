@@ -484,6 +484,7 @@ fn a_copy_that_cannot_serve_is_left_for_one_that_can() {
         (Survey { is_standby_failing: true, ..failing }, None),
         (Survey { is_standby_failing: true, ..lost }, Some(Handover::Forced)),
         (Survey { standby: Health::Down, ..failing }, None),
+        (Survey { standby: Health::Cordoned, ..failing }, Some(Handover::Forced)),
     ] {
         assert_eq!(supervise(&current(), &survey).handover, expected, "{survey:?}");
     }
