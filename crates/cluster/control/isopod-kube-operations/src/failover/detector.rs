@@ -1,4 +1,4 @@
-//! Notices a lost machine within seconds, in a cluster with replicated volumes or DNS failover.
+//! Notices a lost machine within seconds, in a cluster with replicated volumes, or whose visitors fail over.
 //!
 //! Every server probes, so that a new Raft leader knows at once. Only the leader acts, so two
 //! servers that cannot reach each other do not take the Leases in turn.
@@ -54,12 +54,16 @@ enum Target {
     Node(String),
 }
 
-/// Probes the other machines for as long as the cluster has replicated volumes or a DNS provider.
-/// With the latter, visitors follow in seconds, and must not reach the lost machine's replicas.
+/// Probes the other machines for as long as the cluster has replicated volumes, a DNS provider or a
+/// floating address. With the last two, visitors follow in seconds, and must not reach the lost
+/// machine's replicas.
 pub async fn detect_losses(client: &Client, options: &DetectorOptions<'_>) -> Infallible {
-    let providers = Query::named(&Key::new("kube-system", "isopod-dns-providers"));
-    let reasons = [isopod_kube_replicas::records_query(), providers]
-        .map(|query| Informer::start(client, &Resource::SECRETS, query));
+    let named = |name: &str| Query::named(&Key::new("kube-system", name));
+    let reasons = [
+        Informer::start(client, &Resource::SECRETS, isopod_kube_replicas::records_query()),
+        Informer::start(client, &Resource::SECRETS, named("isopod-dns-providers")),
+        Informer::start(client, &Resource::LEASES, named("isopod-floating-address")),
+    ];
     let changed = Arc::new(Notify::new());
     for reason in &reasons {
         let notifier = Arc::clone(&changed);
