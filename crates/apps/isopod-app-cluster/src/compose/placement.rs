@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_kube_client::{Client, Query};
-use isopod_kube_compose::Application;
+use isopod_kube_compose::{Application, PROJECT_LABEL};
 use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::is_up;
 use isopod_kube_operations::relocation::probe::{Outcome, Probe};
@@ -89,17 +89,29 @@ pub(super) async fn keep_together(
         let is_here = |claim: &str| chosen.get(claim).is_some_and(|it| it == node.name());
         let controllers = application.services.iter().map(rollout::controller);
         let tied = controllers.map(view::<Controller>).filter(|it| it.claims().any(is_here));
-        check_pod_limit(client, query, node, tied.count()).await?;
+        check_pod_limit(client, query, node, &Vec::from_iter(tied)).await?;
     }
     Ok(())
 }
 
-/// Fails if a node could not run `count` pods of a project beside the others. Their volumes would
-/// tie them to it, so they would wait for ever.
-async fn check_pod_limit(client: &Client, own: &Query, node: &Node, count: usize) -> Result<()> {
+/// Fails if a node could not run some of a project's services beside the pods of others. Their volumes
+/// would tie them to it, so they would wait for ever.
+async fn check_pod_limit(
+    client: &Client,
+    own: &Query,
+    node: &Node,
+    tied: &[Controller],
+) -> Result<()> {
+    let project = tied.first().and_then(|controller| controller.label(PROJECT_LABEL));
+    let is_own =
+        |pod: &lean::Pod| pod.namespace() == own.namespace && pod.label(PROJECT_LABEL) == project;
     let on_node = Query::with_fields(format!("spec.nodeName={}", node.name()));
     let mut others: Vec<lean::Pod> = list_if_allowed(client, &on_node).await?;
-    others.retain(|pod| pod.is_active() && pod.namespace() != own.namespace);
+    others.retain(|pod| pod.is_active() && !is_own(pod));
+
+    // A job has no replicas, and needs room for one pod.
+    let count: usize =
+        tied.iter().map(|it| usize::try_from(it.replicas()).unwrap_or(0).max(1)).sum();
     ensure!(
         can_run(node, others.len() + count),
         "the new volumes belong on {}, which would exceed its limit of pods: deploy through another \
