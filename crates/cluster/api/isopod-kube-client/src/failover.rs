@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::dialer::{Dialer, Endpoint, Protocols};
 use crate::transport::{Transport, send_alone};
@@ -19,6 +19,8 @@ use crate::transport::{Transport, send_alone};
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Longer than the store's leader election, during which no server is ready.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Shorter than the time after which a node counts as silent.
+const PATIENCE_MAX: Duration = Duration::from_secs(12);
 /// The head start of each server over the next, as in Happy Eyeballs.
 const STAGGER: Duration = Duration::from_millis(200);
 
@@ -92,13 +94,20 @@ fn readiness_request(dialer: &Dialer) -> Option<Request<Full<Bytes>>> {
 /// its connections are closed, so that watches resume elsewhere. While no server is ready, the
 /// connections stay open.
 pub(crate) async fn monitor(transport: Weak<Transport>) {
+    let mut patience = Patience(CHECK_TIMEOUT);
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some(transport) = transport.upgrade() else { return };
-        if let Some(Alternative { ready, has_timed_out }) =
-            find_alternative(&transport, CHECK_TIMEOUT).await
-        {
-            transport.switch_to(ready, has_timed_out).await;
+        let began = Instant::now();
+        match examine(&transport, patience.0).await {
+            Finding::Ready => patience = patience.after_answer(began.elapsed()),
+            Finding::NoChoice => {}
+            Finding::Alternative { ready, has_timed_out } => {
+                // If the server in use answers on a new connection, it is more likely busy than the
+                // old connections are broken.
+                transport.switch_to(ready, has_timed_out && patience.0 >= PATIENCE_MAX).await;
+                patience = Patience(PATIENCE_MAX);
+            }
         }
     }
 }
@@ -106,38 +115,91 @@ pub(crate) async fn monitor(transport: Weak<Transport>) {
 /// Like one round of [`monitor`], with little patience. So the connections to a server that is
 /// only slow stay open if it is also the first to be ready.
 pub(crate) async fn check_now(transport: &Transport) {
-    if let Some(Alternative { ready, .. }) = find_alternative(transport, STAGGER).await {
+    if let Finding::Alternative { ready, .. } = examine(transport, STAGGER).await {
         transport.switch_to(ready, false).await;
     }
 }
 
-/// A server that is ready, after the one in use has failed its check.
-struct Alternative {
-    ready: Arc<Endpoint>,
-    /// Whether that check got no answer.
-    has_timed_out: bool,
+/// The time for which the server in use may fail its checks.
+///
+/// To leave a server ends all requests and watches, and their repetition makes the next one busier.
+/// With a fixed time, overloaded servers pass their clients back and forth, and never recover.
+#[derive(Clone, Copy)]
+struct Patience(Duration);
+
+impl Patience {
+    /// It rises at once with a slow answer, and returns to the least within a minute of quick ones.
+    fn after_answer(self, took: Duration) -> Self {
+        Self((took * 4).max(self.0 * 19 / 20).clamp(CHECK_TIMEOUT, PATIENCE_MAX))
+    }
 }
 
-async fn find_alternative(transport: &Transport, patience: Duration) -> Option<Alternative> {
+/// The result of checking the server in use.
+enum Finding {
+    Ready,
+    /// It is the only server or has no connection, or no server is ready.
+    NoChoice,
+    /// It has failed, and a server is ready on a new connection.
+    Alternative {
+        ready: Arc<Endpoint>,
+        /// Whether the check got no answer.
+        has_timed_out: bool,
+    },
+}
+
+async fn examine(transport: &Transport, patience: Duration) -> Finding {
     let dialer = transport.dialer.get();
     if dialer.endpoints.len() < 2 || !transport.is_busy().await {
-        return None;
+        return Finding::NoChoice;
     }
 
-    let request = readiness_request(&dialer)?;
-    let own = async { transport.send(request).await.is_ok_and(|it| it.status().is_success()) };
-    let mut own = pin!(own);
+    // A server that says that it is not ready is left at once, unless it has lately been slow.
+    let refusals_end = Instant::now() + patience.saturating_sub(CHECK_TIMEOUT);
+    let mut own = pin!(becomes_ready(transport, &dialer, refusals_end));
     let has_timed_out = match timeout(patience, &mut own).await {
-        Ok(true) => return None,
+        Ok(true) => return Finding::Ready,
         Ok(false) => false,
         Err(_) => true,
     };
 
-    // A busy server answers late. To leave it would end all watches, and their new lists would
-    // make it, or the next one, busier still.
+    // A late answer still counts, until another server is ready.
     tokio::select! {
         biased;
-        true = own, if has_timed_out => None,
-        ready = find(&dialer, Need::Ready) => Some(Alternative { ready: ready?, has_timed_out }),
+        true = own, if has_timed_out => Finding::Ready,
+        ready = find(&dialer, Need::Ready) => {
+            ready.map_or(Finding::NoChoice, |ready| Finding::Alternative { ready, has_timed_out })
+        }
+    }
+}
+
+/// Asks the server in use until it is ready, or has failed once more after a deadline.
+async fn becomes_ready(transport: &Transport, dialer: &Dialer, deadline: Instant) -> bool {
+    while let Some(request) = readiness_request(dialer) {
+        if transport.send(request).await.is_ok_and(|response| response.status().is_success()) {
+            return true;
+        }
+        if Instant::now() >= deadline {
+            break;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patience_rises_with_one_slow_answer_and_returns_with_many_quick_ones() {
+        let quick = |patience: Patience, _| patience.after_answer(Duration::from_millis(5));
+        let calm = Patience(CHECK_TIMEOUT);
+        assert_eq!(quick(calm, 0).0, CHECK_TIMEOUT);
+        assert_eq!(calm.after_answer(Duration::from_secs(2)).0, Duration::from_secs(8));
+
+        let raised = calm.after_answer(Duration::from_secs(60));
+        assert_eq!(raised.0, PATIENCE_MAX);
+        assert!((0..5).fold(raised, quick).0 > 2 * CHECK_TIMEOUT);
+        assert_eq!((0..30).fold(raised, quick).0, CHECK_TIMEOUT);
     }
 }

@@ -162,10 +162,12 @@ impl Transport {
     /// Closes the connections to servers other than `ready`, or all connections if `are_hanging`.
     /// The next request then dials again.
     pub(crate) async fn switch_to(&self, ready: Arc<Endpoint>, are_hanging: bool) {
-        tracing::info!(server = &*ready.base, "failing over");
-        close(&mut *self.shared.lock().await, |shared| {
-            are_hanging || shared.endpoint.base != ready.base
-        });
+        let is_left = |shared: &Shared| are_hanging || shared.endpoint.base != ready.base;
+        let mut all = self.shared.lock().await;
+        if all.iter().any(is_left) {
+            tracing::info!(server = &*ready.base, "failing over");
+            close(&mut all, is_left);
+        }
     }
 }
 
