@@ -118,7 +118,12 @@ impl Drbd {
     }
 
     pub(super) fn path(&self) -> String {
-        format!("/dev/drbd{}", self.minor)
+        format!("/dev/{}", self.device_name())
+    }
+
+    /// Returns the device's name in `/dev` and `/sys`.
+    pub(super) fn device_name(&self) -> String {
+        format!("drbd{}", self.minor)
     }
 
     /// Returns the device's number as `mountinfo` has it.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::files::ignore_missing;
 use isopod_sys::requests::{self, RESIZE_EXT4};
+use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
@@ -50,17 +51,31 @@ impl Filesystem {
             self.mount(record)?;
         }
 
-        // After an error, newer kernels shut ext4 down or close it to writers, and keep the mount's
-        // flags. Every kernel refuses to open a file for writing, which itself writes nothing.
-        let probe =
-            File::options().append(true).create(true).open(self.mount_point.join(PROBE_FILE));
-        match probe.as_ref().map_err(Errno::from_io_error) {
+        match self.try_writing().as_ref().map_err(Errno::from_io_error) {
             Err(Some(Errno::ROFS | Errno::IO)) => Err(Error::Refused(
                 "the file system takes no writes after an error; see `dmesg` there".into(),
             )),
             // A full file system would be as full on the other node, and `serve` grows it.
             _ => Ok(()),
         }
+    }
+
+    /// Fails if the file system refuses writes. After an error, newer kernels keep the mount's flags.
+    fn try_writing(&self) -> io::Result<()> {
+        // This writes nothing, and is refused if ext4 was shut down or closed to writers.
+        File::options().append(true).create(true).open(self.mount_point.join(PROBE_FILE))?;
+
+        // Debian 12's kernel only aborts the journal, which takes a real write to notice.
+        let count =
+            fs::read_to_string(format!("/sys/fs/ext4/{}/errors_count", self.drbd.device_name()))?;
+        if count.trim() != "0" {
+            rustix::fs::open(
+                &self.mount_point,
+                OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC,
+                Mode::empty(),
+            )?;
+        }
+        Ok(())
     }
 
     /// Offers the open file system to pods, and brings its size and directories into line with a record.
