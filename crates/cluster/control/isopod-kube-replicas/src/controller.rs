@@ -181,7 +181,9 @@ impl Controller<'_> {
             _ if group.is_failing(group.primary()) => self.health(group.standby()),
             Health::Open | Health::Cordoned => self.health_for(group.standby(), &pods),
         };
-        let standby = match group.standby_obstacle() {
+        // Without two current copies, any node is better than none.
+        let is_current = record.roles.state == State::Current;
+        let standby = match group.standby_obstacle().filter(|_| is_current) {
             Some(obstacle) if standby == Health::Open && primary == Health::Open => {
                 // Any other node may lack the same, and the copy would wander for ever.
                 spares.retain(|node| Some(node) == obstacle.replacement.as_ref());
