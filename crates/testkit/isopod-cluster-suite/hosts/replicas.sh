@@ -80,19 +80,22 @@ start_machines() {
         add_voters 192.0.2.1 b c && start_agents "$@"
 }
 
-# start_emulated_servers SYSTEM SYSTEM SYSTEM: the same with a server inside each VM. Each needs a core.
+# start_emulated_servers SYSTEM SYSTEM: the same with the servers inside v1 and v2, each of which needs a
+# core. The third machine is only the witness.
 start_emulated_servers() {
-    touch no-hosts
+    touch emulated-servers
     # These are the manual's timers for slow machines. Emulated, the default heartbeats take a third of a processor.
-    settings=$(printf '%s\n' 'disable: [metrics-server]' 'etcd-arg: [election-timeout=5000, heartbeat-interval=500]')
-    vm_create 1 "$1" server "$settings" && vm_boot 1 && fetch_kubeconfig && await_nodes 1 || return
-    for number in 2 3; do
-        shift
-        vm_create $number "$1" server "$settings" 'server: https://192.0.2.101:6443' && vm_boot $number &&
-            await_nodes $number && eventually has_members $number || return
-    done
-    # From now on it names all servers, so commands outlive the first.
-    eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' | grep 192.0.2.103" && fetch_kubeconfig
+    election='election-timeout=5000' heartbeat='heartbeat-interval=500'
+    settings=$(printf '%s\n' 'disable: [metrics-server]' "etcd-arg: [$election, $heartbeat]")
+    first=https://192.0.2.101:6443
+    vm_create 1 "$1" server "$settings" && vm_boot 1 && vm_create 2 "$2" server "$settings" "server: $first" &&
+        fetch_kubeconfig && vm_boot 2 && eventually has_members 2 || return
+    # Only c is used. As the third host, it has the third machine's port.
+    hosts create a b c &&
+        hosts service c isopod server --witness --token secret --server $first --etcd-arg $election --etcd-arg $heartbeat &&
+        eventually has_members 3 && await_nodes 1 2 || return
+    # From now on it names both servers, so commands outlive the first.
+    eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' | grep 192.0.2.102" && fetch_kubeconfig
 }
 
 fetch_kubeconfig() {
@@ -109,7 +112,12 @@ add_voters() {
 has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }
 
 # hosts_of N...: prints the simulated hosts that belong to these machines, if they have any.
-hosts_of() { [ -e no-hosts ] || echo "$@" | tr 123 abc; }
+hosts_of() {
+    if [ -e emulated-servers ]; then echo "$@" | tr -d 12 | tr 3 c; else echo "$@" | tr 123 abc; fi
+}
+
+# vms_of N...: prints the numbers of those that have a VM.
+vms_of() { for each; do [ ! -e "v$each.root" ] || echo "$each"; done; }
 
 # machine_signal SIGNAL N: signals the VM and the simulated host of a machine.
 machine_signal() {
@@ -127,14 +135,24 @@ machine_signal() {
 
 # machine_off N...: cuts the power of these machines at one moment.
 machine_off() {
-    for each; do vm_signal STOP "$each" && { [ -e no-hosts ] || ip link set "port$each" down; } || return; done
-    vm_off "$@" || return
+    vms=$(vms_of "$@")
+    for each in $vms; do vm_signal STOP "$each" || return; done
+    for each; do [ -z "$(hosts_of "$each")" ] || ip link set "port$each" down || return; done
+    # shellcheck disable=SC2086
+    vm_off $vms || return
     for host in $(hosts_of "$@"); do hosts power-off "$host" || return; done
 }
 
 machine_on() {
     for host in $(hosts_of "$@"); do hosts power-on "$host" || return; done
-    vm_boot "$@"
+    # shellcheck disable=SC2046
+    vm_boot $(vms_of "$@")
+}
+
+# break_file_system N FILE: reports an error to the ext4 whose volume has this file, which turns it read-only.
+break_file_system() {
+    vm "$1" "device=\$(df --output=source /run/isopod-replicas/*/volumes/*/$2 | tail -n 1)
+        echo test >/sys/fs/ext4/\${device#/dev/}/trigger_fs_error"
 }
 
 # Writes the project of a writer. It syncs each entry to two volumes, and then acknowledges it to this side of the

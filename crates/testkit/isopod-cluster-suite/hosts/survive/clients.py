@@ -1,4 +1,4 @@
-"""Clients that write numbers through all three machines, and check those that were acknowledged."""
+"""Clients that write numbers through all machines, and check those that were acknowledged."""
 
 import contextlib
 import http.client
@@ -10,8 +10,9 @@ import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-MACHINES = (1, 2, 3)
-CONNECT_TIMEOUT_S = 2
+# The machines with a node. Beside emulated servers, the third is only a witness.
+MACHINES = tuple(number for number in (1, 2, 3) if Path(f"v{number}.root").exists())
+CONNECT_TIMEOUT_S = 10
 # Long, so that a late acknowledgement from a frozen or paused primary is still recorded.
 ANSWER_TIMEOUT_S = 300
 # The most unanswered writes of one client through one machine. Older ones may hang for good, and do not count.
@@ -53,13 +54,17 @@ class Client(ABC):
             time.sleep(self.interval_s)
 
     def _attempt(self, machine: int) -> None:
+        with contextlib.suppress(*FAILURES):
+            self.write_next(machine)
+
+    def write_next(self, machine: int) -> None:
+        """Writes a new number, and records it once it is acknowledged."""
         number = time.time_ns() // 1000
         sent = time.monotonic()
-        with contextlib.suppress(*FAILURES):
-            self.write(machine, number)
-            with self.journal.open("a") as file:
-                file.write(f"{number}\n")
-            self.times.append((sent, time.monotonic()))
+        self.write(machine, number)
+        with self.journal.open("a") as file:
+            file.write(f"{number}\n")
+        self.times.append((sent, time.monotonic()))
 
     def acknowledged(self) -> set[int]:
         """Returns the journal."""
@@ -99,7 +104,7 @@ class Client(ABC):
 class Shop(Client):
     """An order is a row in PostgreSQL and an uploaded file."""
 
-    name, port, interval_s = "shop", 8080, 3
+    name, port, interval_s = "shop", 8080, 4
 
     def __init__(self) -> None:
         super().__init__()
@@ -122,7 +127,7 @@ class Shop(Client):
 class Redis(Client):
     """The shop's worker empties the queue, so this writes to a key of its own."""
 
-    name, port, interval_s = "redis", 6379, 0.5
+    name, port, interval_s = "redis", 6379, 1
 
     def write(self, machine: int, number: int) -> None:
         """Appends to the key."""
@@ -146,7 +151,7 @@ class Redis(Client):
 class Notes(Client):
     """The SQLite application."""
 
-    name, port, interval_s = "sqlite", 8000, 0.5
+    name, port, interval_s = "sqlite", 8000, 1
 
     def write(self, machine: int, number: int) -> None:
         """Inserts a row."""

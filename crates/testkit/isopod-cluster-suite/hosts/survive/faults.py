@@ -1,4 +1,4 @@
-"""Takes the shop and a SQLite application through 34 faults, and fails if a write is lost.
+"""Takes the shop and a SQLite application through 36 faults, and fails if a write is lost.
 
 It runs in the directory of the machines that setup.sh has started. Each fault adds its outages to
 the file `outages`, and a second run goes on after the last of them.
@@ -22,6 +22,7 @@ PATIENCE_S = 900
 # Long enough for DRBD, the store and the node's Lease to notice.
 FAULT_MIN_S = 15
 OUTAGES = Path("outages")
+UNCORDON = "eventually isopod kubectl uncordon v$p"
 
 
 @dataclass(frozen=True)
@@ -30,8 +31,8 @@ class Fault:
 
     begin: str
     end: str = "hosts heal"
-    # It runs before the fault, whose outage is counted from then on.
-    prepare: str = ":"
+    # Whether the primary is drained first, which leaves it as the cordoned standby.
+    follows_drain: bool = False
     # Whether the applications must serve while it lasts.
     is_survivable: bool = True
 
@@ -47,10 +48,9 @@ FAULTS = {
     "paused": Fault("machine_signal STOP $v", "machine_signal CONT $v"),
     "disk fails": Fault("vm_break_disk $v", "machine_off $v; vm_new_disk $v; machine_on $v"),
     "disk hangs": Fault("vm_limit_disk $v 1", "vm_limit_disk $v 0"),
-    # The drain makes $p the primary, and leaves $v as its cordoned standby.
-    "successor killed after a drain": Fault(
-        "machine_off $p", "machine_on $p; eventually isopod kubectl uncordon v$v", prepare="drain $v"
-    ),
+    "file system fails": Fault("break_file_system $v notes.db"),
+    "killed after a drain": Fault("machine_off $v", f"machine_on $v; {UNCORDON}", follows_drain=True),
+    "disk hangs after a drain": Fault("vm_limit_disk $v 1", f"vm_limit_disk $v 0; {UNCORDON}", follows_drain=True),
     "isolated": Fault(cut("vp", "pv", "vt", "tv")),
     "cannot send": Fault(cut("vp", "vt")),
     "cannot receive": Fault(cut("pv", "tv")),
@@ -69,12 +69,12 @@ PARTIAL = ["cut from its peer", "cut from the third", "cannot send to its peer"]
 
 # Each entry is a fault, and the project and the role of its victim.
 PLAN = [
-    *((name, "shop", "primary") for name in ["killed", "disk hangs", "successor killed after a drain", "paused"]),
-    *((name, "shop", "primary") for name in ["disk fails", "isolated"]),
-    ("all lose power", "shop", "primary"),
+    ("file system fails", "notes", "primary"),
+    *((name, "shop", "primary") for name in ["killed", "disk hangs after a drain", "killed after a drain"]),
     *((name, "shop", "standby") for name in [*FATAL, *PARTIAL, "DRBD's ports blocked", "all isolated"]),
-    *((name, "notes", "primary") for name in [*FATAL, *PARTIAL]),
-    *((name, "shop", "primary") for name in ["cannot send", "cannot receive", *PARTIAL]),
+    ("all lose power", "shop", "primary"),
+    *((name, "shop", "primary") for name in [*(it for it in FATAL if it != "killed"), *PARTIAL]),
+    *((name, "notes", "primary") for name in [*PARTIAL, *FATAL]),
 ]
 
 
@@ -108,7 +108,7 @@ def await_writes(clients: list[Client]) -> None:
 def await_health(clients: list[Client]) -> None:
     """Waits for two copies of everything. It asks DRBD too, since the cluster's status may lag behind."""
     check = """isopod cluster status --check >/dev/null 2>&1
-        for each in 1 2 3; do vm $each 'cat /proc/drbd || :' 2>/dev/null; done"""
+        for each in $(vms_of 1 2 3); do vm $each 'cat /proc/drbd || :' 2>/dev/null; done"""
 
     def is_healthy() -> bool:
         return shell(check).count("UpToDate/UpToDate") == 2 * len(groups())
@@ -134,14 +134,17 @@ def verify(client: Client) -> int:
 
 def inject(clients: list[Client], name: str, project: str, role: str) -> str:
     """Begins and ends one fault, and returns its line of the report."""
+    fault = FAULTS[name]
+    if fault.follows_drain:
+        drained = groups()[project]["primary"]
+        shell(f"drain {drained[1:]}")
+        wait("the handover", lambda: groups()[project]["standby"] == drained and groups()[project]["copies"] == 2)
+        await_writes(clients)
+
     before = groups()
     victim = int(before[project][role][1:])
     peer = int(before[project]["standby" if role == "primary" else "primary"][1:])
-    variables = f"v={victim} p={peer} t={sum(MACHINES) - victim - peer}"
-    fault = FAULTS[name]
-
-    shell(f"{variables}; {fault.prepare}")
-    await_writes(clients)
+    variables = f"v={victim} p={peer} t={1 + 2 + 3 - victim - peer}"
 
     began, began_at = time.monotonic(), time.time()
     shell(f"{variables}; {fault.begin}")
@@ -152,11 +155,11 @@ def inject(clients: list[Client], name: str, project: str, role: str) -> str:
     shell(f"{variables}; {fault.end}")
     await_health(clients)
 
-    steps = describe_steps(shell, began_at, served_at)
+    steps = describe_steps(shell, project, began_at, served_at)
     outages = ", ".join(f"{client.name} {client.outage_s(began):.0f} s" for client in clients)
     count = sum(verify(client) for client in clients)
     moved = [key for key, group in sorted(groups().items()) if group["primary"] != before[key]["primary"]]
-    if role == "primary" and name in FATAL and project not in moved:
+    if role == "primary" and name not in PARTIAL and fault.is_survivable and project not in moved:
         sys.exit(f"{project} has not failed over, so the fault has had no effect: {name}")
     return f"v{victim}, {role} of {project}\t{name}\t{outages}\t{steps}\tfailed over: {moved}\t{count} writes kept"
 

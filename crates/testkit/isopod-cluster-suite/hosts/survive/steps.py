@@ -11,11 +11,10 @@ STEPS = {
     "Leases passed on": "passed a Lease on",
     "link lost": "-> NetworkFailure",
     "peer's disk too slow": "-> Timeout",
-    "claimed": "this node has the only current copy",
-    "mounted": "mounted filesystem",
-    "pod deleted": "the pod follows its volumes",
-    "pod's network up": "entered forwarding state",
 }
+CLAIM = "this node has the only current copy"
+# The steps on the machine that has claimed. The kernel names no project, so they may be another's.
+STEPS_AFTER_CLAIM = {"mounted": "mounted filesystem", "pod's network up": "entered forwarding state"}
 
 
 def read_journal(shell: Callable[[str], str], machine: int, since: float) -> list[tuple[float, str]]:
@@ -28,12 +27,18 @@ def read_journal(shell: Callable[[str], str], machine: int, since: float) -> lis
     return [(float(stamp) + offset, message) for stamp, _, message in lines]
 
 
-def describe_steps(shell: Callable[[str], str], began_at: float, ended_at: float) -> str:
+def describe_steps(shell: Callable[[str], str], project: str, began_at: float, ended_at: float) -> str:
     """Returns the seconds from the beginning of a fault to the first occurrence of each step."""
-    lines = sorted(line for machine in MACHINES for line in read_journal(shell, machine, began_at))
+    lines = sorted((moment, own, text) for own in MACHINES for moment, text in read_journal(shell, own, began_at))
     first: dict[str, float] = {}
-    for moment, message in lines:
-        for step, text in STEPS.items():
-            if began_at <= moment <= ended_at and text in message:
+    claimant = None
+    for moment, machine, message in lines:
+        if not began_at <= moment <= ended_at:
+            continue
+        if claimant is None and CLAIM in message and f"{project}/" in message:
+            claimant = machine
+            first["claimed"] = moment - began_at
+        for step, text in (STEPS | STEPS_AFTER_CLAIM if machine == claimant else STEPS).items():
+            if text in message:
                 first.setdefault(step, moment - began_at)
     return ", ".join(f"{step} {seconds:.1f}" for step, seconds in first.items())
