@@ -1,6 +1,6 @@
 //! The documents about checkpoints.
 
-use isopod_app::Checkpoint;
+use isopod_app::{Checkpoint, LogSpan};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,6 +11,9 @@ pub struct TakeCheckpoint {
     /// Whether it is an hourly one, which is skipped if nothing has changed, pauses for at most a
     /// second, and waits in no queue.
     pub hourly: bool,
+    /// A past time to make it of, from PostgreSQL's write-ahead log: RFC 3339, or an age such as `3h`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
 }
 
 /// The terms of `erase_checkpoint`.
@@ -28,4 +31,7 @@ pub struct CheckpointList {
     pub checkpoints: Vec<Checkpoint>,
     /// The reasons why some may be missing, such as the failure of the last attempt.
     pub problems: Vec<String>,
+    /// The periods in which a checkpoint of any second can be made.
+    #[serde(default)]
+    pub spans: Vec<LogSpan>,
 }

@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 pub struct CreateFork {
     /// The end of its name, after `APPLICATION--fork--`. The default is random.
     pub label: Option<String>,
-    /// It starts from the last checkpoint before this time: RFC 3339, or an age such as `3h`.
+    /// It starts from the last checkpoint before this time: RFC 3339, or an age such as `3h`. A
+    /// service that keeps its write-ahead log gets its rows of that very time.
     pub at: Option<String>,
     /// The ID of the checkpoint that it starts from.
     pub checkpoint: Option<String>,

@@ -1,11 +1,13 @@
 //! `checkpoints`: the earlier states of an application's data that its server keeps.
 
+use std::io::Write;
+
 use anyhow::{Result, bail, ensure};
-use isopod_app::{Checkpoint, CheckpointReason};
+use isopod_app::{Checkpoint, CheckpointReason, LogSpan};
 use isopod_app_api::{Change, CheckpointId, CheckpointList, TakeCheckpoint};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_size;
-use isopod_command::output::{ago, print_json, sanitize, wants_json};
+use isopod_command::output::{ago, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Flag, Operands, boolean, text};
 
 use crate::console::{print_table, warn};
@@ -14,6 +16,7 @@ use crate::releases::no_release;
 use crate::{Backend, Description, Site};
 
 static FLAGS: &[Flag] = &[
+    text("at", ' ', "With --take: make it of a past time, from PostgreSQL's write-ahead log"),
     text("erase", ' ', "Delete the checkpoint with this ID for good"),
     text("output", 'o', "Output format: table or json"),
     boolean("take", ' ', "Take a checkpoint now"),
@@ -29,6 +32,7 @@ pub const CHECKPOINTS: Description = Description {
     examples: &[
         ("checkpoints --host ssh://me@server -p shop", "See how far the data can go back"),
         ("checkpoints --take", "Keep the data as it is, before a change by hand"),
+        ("checkpoints --take --at 2027-01-05T09:12:40Z", "Make one of the second before a mistake"),
     ],
     flags: &[FLAGS, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::None,
@@ -39,9 +43,11 @@ pub const CHECKPOINTS: Description = Description {
 pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
     let flags = site.flags;
     let is_json = wants_json(flags)?;
+    let at = flags.get("at").map(str::to_owned);
+    ensure!(at.is_none() || flags.on("take"), "--at requires --take");
     let change = match (flags.on("take"), flags.get("erase")) {
         (true, Some(_)) => bail!("--take and --erase are incompatible"),
-        (true, None) => Some(Change::TakeCheckpoint(TakeCheckpoint::default())),
+        (true, None) => Some(Change::TakeCheckpoint(TakeCheckpoint { hourly: false, at })),
         (false, id) => id.map(|id| Change::EraseCheckpoint(CheckpointId { id: id.to_owned() })),
     };
 
@@ -50,7 +56,8 @@ pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
         return site.change(site.request(change)).await.map(|_| 0);
     }
 
-    let CheckpointList { mut checkpoints, problems } = site.backend.checkpoints(&site.name).await?;
+    let CheckpointList { mut checkpoints, problems, spans } =
+        site.backend.checkpoints(&site.name).await?;
     ensure!(!checkpoints.is_empty() || site.app().await?.is_some(), no_release(&site.name));
     problems.iter().for_each(|problem| warn(sanitize(problem)));
     checkpoints.reverse();
@@ -58,8 +65,16 @@ pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
         print_json(&checkpoints)?;
     } else {
         print_table("ID\tCREATED\tRELEASE\tREASON\tBY\tSIZE\tDATA", checkpoints.iter().map(row))?;
+        if !spans.is_empty() {
+            writeln!(stdout())?;
+            print_table("WRITE-AHEAD LOG\tFROM\tLAST RECORD", spans.iter().map(span_row))?;
+        }
     }
     Ok(i32::from(!problems.is_empty()))
+}
+
+fn span_row(LogSpan { service, from, to }: &LogSpan) -> [String; 3] {
+    [service.clone(), from.clone(), to.clone()]
 }
 
 fn row(checkpoint: &Checkpoint) -> [String; 7] {
@@ -70,6 +85,7 @@ fn row(checkpoint: &Checkpoint) -> [String; 7] {
             format!("before {}", author.command)
         }
         CheckpointReason::Hourly => "hourly".to_owned(),
+        CheckpointReason::Replayed => "from the log".to_owned(),
         CheckpointReason::Manual => "on request".to_owned(),
     };
     let gaps = String::from_iter(gaps.iter().map(|gap| format!(". {gap}")));

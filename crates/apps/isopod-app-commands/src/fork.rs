@@ -9,7 +9,11 @@ use crate::flags::{ACCEPT, PROJECT_WITH_SHORT_FORMS};
 use crate::{Backend, Description, Site};
 
 static FLAGS: &[Flag] = &[
-    text("at", ' ', "Use the last checkpoint before this time: RFC 3339, or an age such as 3h"),
+    text(
+        "at",
+        ' ',
+        "Use the last checkpoint before this time, and any kept write-ahead log up to it: RFC 3339, or an age such as 3h",
+    ),
     text("checkpoint", ' ', "Use this checkpoint, from `isopod checkpoints`"),
     text("into", ' ', "Scrub the data, and give it to this application or preview"),
     text("label", ' ', "Name it APP--fork--LABEL (default: a random label)"),

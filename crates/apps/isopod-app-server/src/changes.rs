@@ -86,6 +86,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
             }
         }
         Change::Fork(terms) => return forks::parse(&request.application, terms).map(drop),
+        Change::TakeCheckpoint(terms) => return crate::checkpoints::parse(terms).map(drop),
         Change::SetVariables(terms) => {
             // The message must not repeat the name, which may be `NAME=SECRET`.
             if !terms.values.keys().chain(&terms.generate).all(|name| is_variable_name(name)) {

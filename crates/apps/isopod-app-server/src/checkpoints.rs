@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_app_api::{Caller, Change, Request, Scope, TakeCheckpoint};
+use isopod_app::CheckpointReason;
+use isopod_app_api::{Caller, Change, Code, Problem, Request, Scope, TakeCheckpoint};
 use isopod_base::times::Timestamp;
+use isopod_base::units::parse_duration;
 use isopod_checkpoint::Checkpoints;
-use isopod_release::{Directories, checkpoints};
+use isopod_release::{Action, Directories, checkpoints, wal};
 
 use crate::operations::Stored;
 use crate::operations::queue::Queue;
@@ -23,6 +25,28 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const FORK_INTERVAL: Duration = Duration::from_secs(10);
 /// A killed worker's successor ends its pause at once. This is for one that has no successor.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// PostgreSQL overwrites a record only after a whole checkpoint of its own, which mostly takes minutes.
+const WAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Reads the terms of `take_checkpoint`.
+pub(crate) fn parse(TakeCheckpoint { hourly, at }: &TakeCheckpoint) -> Result<Action, Problem> {
+    match (hourly, at) {
+        (false, None) => Ok(Action::TakeCheckpoint(CheckpointReason::Manual)),
+        (true, None) => Ok(Action::TakeCheckpoint(CheckpointReason::Hourly)),
+        (false, Some(text)) => parse_time(text).map(Action::ReplayTo),
+        (true, Some(_)) => Err(Problem::new(Code::Invalid, "`hourly` and `at` are incompatible")),
+    }
+}
+
+/// Reads the value of `--at`.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, Problem> {
+    if let Ok(age) = parse_duration(text) {
+        let age_ns = i128::try_from(age.as_nanos()).unwrap_or(i128::MAX);
+        return Ok(Timestamp::from_nanos(Timestamp::now().nanos().saturating_sub(age_ns).max(0)));
+    }
+    let advice = "--at takes a time such as 2027-01-05T03:00:00Z, or an age such as 3h";
+    Timestamp::parse(text).map_err(|_| Problem::new(Code::Invalid, advice))
+}
 
 /// Does the work in time, for as long as the server runs.
 pub(crate) async fn attend(queue: Arc<Queue>) -> Infallible {
@@ -31,6 +55,7 @@ pub(crate) async fn attend(queue: Arc<Queue>) -> Infallible {
     tokio::select! {
         never = repeat(INTERVAL, "take the hourly checkpoints", async || take_due(&queue, &mut attempts).await) => never,
         never = repeat(INTERVAL, "thin the checkpoints", async || thin(data_root).await) => never,
+        never = repeat(WAL_INTERVAL, "copy the write-ahead logs", async || Ok(wal::collect(directories(data_root)).await?)) => never,
         never = repeat(crate::git::POLL_INTERVAL, "look at the Git hosts", async || crate::git::poll(&queue).await) => never,
         never = repeat(FORK_INTERVAL, "delete a fork", async || crate::forks::expire(&queue).await) => never,
         never = repeat(PAUSE_CHECK_INTERVAL, "end a pause", async || Ok(checkpoints::end_abandoned_pauses(directories(data_root)).await?)) => never,
@@ -75,7 +100,8 @@ async fn take_due(queue: &Arc<Queue>, attempts: &mut BTreeMap<String, Timestamp>
 
     for name in due.await?? {
         attempts.insert(name.clone(), Timestamp::now());
-        submit(queue, &name, Change::TakeCheckpoint(TakeCheckpoint { hourly: true })).await?;
+        submit(queue, &name, Change::TakeCheckpoint(TakeCheckpoint { hourly: true, at: None }))
+            .await?;
     }
     Ok(())
 }

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use anyhow::Result;
 use isopod_app::{REHEARSAL_LABEL, fork_name, is_fork};
 use isopod_app_api::{Change, Code, CreateFork, Down, Problem, Request};
-use isopod_base::times::Timestamp;
-use isopod_base::units::parse_duration;
 use isopod_release::forks::{self, ForkRequest, Start};
 
 use crate::changes::check_name;
-use crate::checkpoints::{directories, submit};
+use crate::checkpoints::{directories, parse_time, submit};
 use crate::operations::queue::Queue;
 
 /// The refusal for an application on a cluster.
@@ -55,18 +53,10 @@ pub(crate) fn parse(application: &str, terms: &CreateFork) -> Result<ForkRequest
     let start = match (at, checkpoint) {
         (None, None) => Start::Now,
         (None, Some(id)) => Start::Checkpoint(id),
-        (Some(text), None) => Start::Before(parse_time(&text).ok_or_else(|| {
-            invalid("--at takes a time such as 2027-01-05T03:00:00Z, or an age such as 3h")
-        })?),
+        (Some(text), None) => Start::Before(parse_time(&text)?),
         (Some(_), Some(_)) => return Err(invalid("--at and --checkpoint are incompatible")),
     };
     Ok(ForkRequest { label, start, lifetime_s, into })
-}
-
-fn parse_time(text: &str) -> Option<Timestamp> {
-    let Ok(age) = parse_duration(text) else { return Timestamp::parse(text).ok() };
-    let nanos = Timestamp::now().nanos() - i128::try_from(age.as_nanos()).ok()?;
-    Some(Timestamp::from_nanos(nanos.max(0)))
 }
 
 /// Fails for a change that could connect a fork to production again. Any new definition would name

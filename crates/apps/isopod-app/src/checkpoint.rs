@@ -9,6 +9,10 @@ use crate::record::Author;
 pub const CHECKPOINT_DIRECTORY: &str = "checkpoints";
 /// The file that says why the last checkpoint was not taken, in an application's directory.
 pub const CHECKPOINT_MISSED_FILE: &str = "checkpoint-missed.txt";
+/// The directory of PostgreSQL's write-ahead logs, among the checkpoints.
+pub const WAL_DIRECTORY: &str = "wal";
+/// The file in that directory with a line for each log that is falling behind.
+pub const WAL_PROBLEMS_FILE: &str = "problems.txt";
 
 /// An application's data, release and variables at one instant, kept on its machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -43,8 +47,21 @@ pub enum CheckpointReason {
     SetAside,
     /// A fork or a rehearsal was about to start from it.
     Fork,
+    /// It was made later, from an earlier one and PostgreSQL's write-ahead log.
+    Replayed,
     /// Somebody asked for it.
     #[default]
     #[serde(other)]
     Manual,
+}
+
+/// A period in which a service's write-ahead log leads to any second.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LogSpan {
+    /// The service's name.
+    pub service: String,
+    /// The time of its first checkpoint.
+    pub from: String,
+    /// The time at which its last records were copied.
+    pub to: String,
 }

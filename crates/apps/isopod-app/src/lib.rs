@@ -26,7 +26,10 @@ mod stamp;
 mod variables;
 pub mod verdict;
 
-pub use checkpoint::{CHECKPOINT_DIRECTORY, CHECKPOINT_MISSED_FILE, Checkpoint, CheckpointReason};
+pub use checkpoint::{
+    CHECKPOINT_DIRECTORY, CHECKPOINT_MISSED_FILE, Checkpoint, CheckpointReason, LogSpan,
+    WAL_DIRECTORY, WAL_PROBLEMS_FILE,
+};
 pub use fork::{Fork, REHEARSAL_LABEL, Rehearsal, fork_name, is_fork};
 pub use image_check::{ImageCheck, ImageUses};
 pub use journal::{

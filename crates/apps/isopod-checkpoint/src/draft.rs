@@ -1,5 +1,7 @@
 //! A checkpoint in the making. Nothing of it is listed before its commit.
 
+mod derived;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -7,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use isopod_app::{Author, Checkpoint};
+use isopod_app::{Author, Checkpoint, CheckpointReason};
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
 use isopod_mirror::Pass;
@@ -15,6 +17,7 @@ use isopod_mirror::snapshot::{Pieces, Snapshot};
 use isopod_transaction::checkpoints::BASE_SUFFIX;
 use serde::Serialize;
 
+pub use self::derived::Derived;
 use crate::stored::{
     self, DATA_FILE, HEADER_FILE, HOLDS_FILE, Header, PIECES, STATE_FILE, VERSION,
 };
@@ -54,8 +57,10 @@ impl Checkpoints {
     /// Begins a checkpoint of an application. That needs no lock of the application's.
     pub fn begin(&self, application: &str) -> Result<Draft> {
         self.enable()?;
-        let base = self.open_base(application)?;
+        self.begin_on(application, self.open_base(application)?)
+    }
 
+    fn begin_on(&self, application: &str, base: Option<OpenCheckpoint>) -> Result<Draft> {
         let id = isopod_base::id::full()[..ID_DIGITS].to_owned();
         let directory = self.directory().join(&id);
         // Until it is locked, the directory looks like one that a crash has left.
@@ -91,6 +96,8 @@ impl Checkpoints {
     fn open_base(&self, application: &str) -> Result<Option<OpenCheckpoint>> {
         let mut own = self.list()?.checkpoints;
         own.retain(|it| it.application.trim_end_matches(BASE_SUFFIX) == application);
+        // It was read from a copy, so it does not show which of the live files have changed.
+        own.retain(|it| it.reason != CheckpointReason::Replayed);
         let Some(newest) = own.pop() else { return Ok(None) };
         match self.open(&newest.application, &newest.id) {
             Ok(base) if base.data.iter().all(|(_, it)| it.is_whole(&base.pieces())) => {

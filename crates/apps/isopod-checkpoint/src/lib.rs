@@ -16,6 +16,7 @@ mod room;
 mod stored;
 #[cfg(test)]
 mod tests;
+pub mod wal;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -26,7 +27,7 @@ use isopod_base::files::{self, FileError};
 pub use isopod_mirror::snapshot::Changes;
 use isopod_transaction::checkpoints::time_of;
 
-pub use self::draft::Draft;
+pub use self::draft::{Derived, Draft};
 use self::room::Disk;
 use self::stored::Header;
 pub use self::stored::{Item, OpenCheckpoint};
@@ -49,6 +50,8 @@ pub enum Error {
     NoRoom,
     #[error("the data cannot be read in time")]
     TooSlow,
+    #[error("{0}")]
+    Wal(String),
 }
 
 type Result<T> = std::result::Result<T, Error>;
@@ -105,7 +108,8 @@ impl Checkpoints {
         if self.is_awaited(application, id) {
             return Err(Error::Busy(id.to_owned()));
         }
-        stored::erase(&directory, id)
+        stored::erase(&directory, id)?;
+        self.erase_orphaned_logs(application)
     }
 
     /// Returns the directory of a checkpoint, if that is the application's.
@@ -132,7 +136,9 @@ impl Checkpoints {
     }
 
     fn directories(&self) -> Result<Vec<PathBuf>> {
-        Ok(files::list(&self.directory())?)
+        let mut all = files::list(&self.directory())?;
+        all.retain(|directory| *directory != self.wal_directory());
+        Ok(all)
     }
 
     fn directory(&self) -> PathBuf {

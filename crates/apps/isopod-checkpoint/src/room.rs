@@ -7,7 +7,7 @@ use std::path::Path;
 use isopod_app::{Application, Checkpoint, DIRECTORY, Outcome, RECORD_FILE};
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
-use isopod_transaction::checkpoints::{Worth, by_worth, thinned};
+use isopod_transaction::checkpoints::{Worth, by_worth, is_expired, thinned};
 
 use crate::stored::{self, Header};
 use crate::{Checkpoints, Error, Result};
@@ -65,12 +65,13 @@ impl Checkpoints {
         self.tidy_at(Timestamp::now())
     }
 
-    /// Erases checkpoints for as long as the disk is short of space.
+    /// Erases write-ahead logs, and then checkpoints, for as long as the disk is short of space.
     pub fn give_way(&self) -> Result<()> {
         // A disk that cannot be examined is no reason to erase anything.
         let is_short = |used_bytes| self.disk().is_some_and(|disk| !disk.has_room(used_bytes, 0));
         if is_short(u64::MAX) {
             self.sweep()?;
+            self.shorten_logs_while(|_| is_short(u64::MAX))?;
             // However small, each keeps the images of its release.
             self.erase_while(Worth::Wanted, "to free the disk", &|_| is_short(u64::MAX))?;
             self.erase_while(Worth::Vital, "to free the disk", &|kept| {
@@ -85,11 +86,17 @@ impl Checkpoints {
 
     pub(crate) fn tidy_at(&self, now: Timestamp) -> Result<()> {
         self.sweep()?;
+        let logged = self.applications_with_records()?;
         for checkpoint in thinned(&self.list()?.checkpoints, now) {
-            if self.try_erase(checkpoint)? {
+            // Any of them may be the only one from which a run of the log leads.
+            let is_log_base =
+                !is_expired(checkpoint, now) && logged.contains(&checkpoint.application);
+            if !is_log_base && self.try_erase(checkpoint)? {
                 tracing::debug!(checkpoint.application, checkpoint.id, "a checkpoint has expired");
             }
         }
+
+        self.tidy_logs(now)?;
 
         let Some(disk) = self.disk() else { return Ok(()) };
         let budget_bytes = disk.size_bytes / 100 * BUDGET_PERCENT;
@@ -129,7 +136,10 @@ impl Checkpoints {
         let is_short = |kept: &[Header]| {
             self.disk().is_some_and(|disk| !disk.has_room(usage_bytes(kept) + draft_bytes, bytes))
         };
-        let erased = self.erase_while(Worth::Wanted, "for a new one", &is_short);
+        let erased = self.headers().and_then(|(all, _)| {
+            self.shorten_logs_while(|_| is_short(&all))?;
+            self.erase_while(Worth::Wanted, "for a new one", &is_short)
+        });
         match erased.and_then(|()| self.used_bytes()) {
             Ok(used_bytes) => self.has_room(used_bytes + draft_bytes, bytes),
             Err(error) => {
@@ -142,10 +152,11 @@ impl Checkpoints {
     /// Reports whether [`Self::make_room`] has a chance, so that nothing is erased in vain.
     pub(crate) fn could_make_room(&self, bytes: u64) -> bool {
         let (Some(disk), Ok((headers, _))) = (self.disk(), self.headers()) else { return false };
+        let Ok(log_bytes) = self.log_bytes() else { return false };
         let used_bytes = usage_bytes(&headers);
         let vital_bytes = vital_bytes(headers);
 
-        let free_bytes = disk.free_bytes + used_bytes - vital_bytes;
+        let free_bytes = disk.free_bytes + log_bytes + used_bytes - vital_bytes;
         Disk { free_bytes, is_short_of_inodes: false, ..disk }.has_room(vital_bytes, bytes)
     }
 

@@ -8,6 +8,7 @@ use isopod_app::{
 };
 use isopod_app_service::Requester;
 use isopod_base::files;
+use isopod_base::times::Timestamp;
 use isopod_client::{Client, Endpoint};
 
 use crate::client::{Audience, Peer};
@@ -46,6 +47,8 @@ pub enum Action {
     Erase(String),
     /// Takes a checkpoint.
     TakeCheckpoint(CheckpointReason),
+    /// Makes a checkpoint of a past time, from PostgreSQL's write-ahead log.
+    ReplayTo(Timestamp),
     /// Deletes the checkpoint with this ID for good.
     EraseCheckpoint(String),
     /// Gives releases that have no commit theirs, by the ID of their request.

@@ -7,7 +7,7 @@ use isopod_app::Checkpoint;
 use isopod_base::files::FileError;
 use isopod_base::times::Timestamp;
 use isopod_checkpoint::Checkpoints;
-use isopod_transaction::checkpoints::{is_covered, is_due};
+use isopod_transaction::checkpoints::{is_base_due, is_covered, is_due};
 
 use crate::action::Directories;
 use crate::engine::end_abandoned_pause;
@@ -16,7 +16,8 @@ use crate::lock::PAUSE_EXTENSION;
 
 /// Returns an application's checkpoints, the oldest first, and the reasons why some may be missing.
 pub fn list(directories: Directories<'_>, name: &str) -> Result<(Vec<Checkpoint>, Vec<String>)> {
-    let mut listing = Checkpoints::of(directories.data_root).list()?;
+    let store = Checkpoints::of(directories.data_root);
+    let mut listing = store.list()?;
     listing.checkpoints.retain(|checkpoint| checkpoint.application == name);
 
     let mut problems =
@@ -26,6 +27,10 @@ pub fn list(directories: Directories<'_>, name: &str) -> Result<(Vec<Checkpoint>
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         text => problems.push(text.map_err(FileError::at("read", &missed))?),
     }
+    let prefix = format!("{name}: ");
+    problems.extend(
+        store.log_problems()?.iter().filter_map(|it| it.strip_prefix(&prefix)).map(str::to_owned),
+    );
     Ok((listing.checkpoints, problems))
 }
 
@@ -46,11 +51,24 @@ pub fn due(
         if is_covered(&application) {
             checkpoints.enable()?;
         }
-        if is_due(&application, &all, attempts.get(&name).copied(), Timestamp::now()) {
+        let (attempt, now) = (attempts.get(&name).copied(), Timestamp::now());
+        // The copying reports a log that cannot be read.
+        let began = last_run_began(&checkpoints, &name).unwrap_or_default();
+        let lacks_base = began.is_some_and(|it| is_base_due(&application, &all, it, attempt, now));
+        if lacks_base || is_due(&application, &all, attempt, now) {
             due.push(name);
         }
     }
     Ok(due)
+}
+
+/// Returns the beginning of the newest run among an application's write-ahead logs.
+fn last_run_began(checkpoints: &Checkpoints, name: &str) -> Result<Option<Timestamp>> {
+    let mut began = None;
+    for log in checkpoints.logs(name)? {
+        began = began.max(log.runs()?.last().map(|run| run.began));
+    }
+    Ok(began)
 }
 
 /// Ends the pauses of workers that have died.

@@ -24,7 +24,7 @@ pub struct ForkRequest {
 pub enum Start {
     /// A new one.
     Now,
-    /// The last one before this time.
+    /// The last one before this time, with PostgreSQL's rows of that time if it keeps its log.
     Before(Timestamp),
     /// The one with this ID.
     Checkpoint(String),

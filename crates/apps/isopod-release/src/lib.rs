@@ -22,6 +22,7 @@ mod lock;
 mod operations;
 mod site;
 mod store;
+pub mod wal;
 mod worker;
 
 pub use action::{

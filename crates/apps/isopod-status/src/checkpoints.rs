@@ -2,11 +2,14 @@
 
 use std::path::Path;
 
-use isopod_client::api::apps::{CHECKPOINT_MISSED_FILE, DIRECTORY};
+use isopod_client::api::apps::{
+    CHECKPOINT_DIRECTORY, CHECKPOINT_MISSED_FILE, DIRECTORY, WAL_DIRECTORY, WAL_PROBLEMS_FILE,
+};
 use isopod_client::{Client, Endpoint};
 use serde_json::Value;
 
-/// Returns a line for each application whose last checkpoint was not taken, given its engine's `/info`.
+/// Returns a line for each application whose last checkpoint was not taken or whose write-ahead log is
+/// not kept, given its engine's `/info`.
 /// As with a backup's result, only the engine's own machine and account can read that.
 pub(crate) fn missed(client: &Client, info: &Value) -> Vec<String> {
     let is_local = matches!(client.endpoint, Endpoint::Unix(_));
@@ -18,6 +21,9 @@ pub(crate) fn missed(client: &Client, info: &Value) -> Vec<String> {
         let name = entry.file_name();
         Some(format!("{}: no checkpoint covers its latest data: {cause}", name.display()))
     }));
+    let logs = data_root.map(|root| Path::new(root).join(CHECKPOINT_DIRECTORY).join(WAL_DIRECTORY));
+    let problems = logs.and_then(|it| std::fs::read_to_string(it.join(WAL_PROBLEMS_FILE)).ok());
+    lines.extend(problems.unwrap_or_default().lines().map(str::to_owned));
     lines.sort();
     lines
 }

@@ -15,6 +15,8 @@ pub const BASE_SUFFIX: &str = ".base";
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A log that keeps breaking pauses its application no more often than this.
+const BASE_RETRY: Duration = Duration::from_secs(300);
 /// The number of an application's newest checkpoints that are not thinned, among those before
 /// releases, and again among those on request.
 const UNTHINNED: usize = 10;
@@ -71,13 +73,46 @@ pub fn is_due(
     now: Timestamp,
 ) -> bool {
     let Some(current) = application.current_release() else { return false };
-    let own = all.iter().filter(|it| it.application == application.name);
-    let times = own.map(time_of).chain(Timestamp::parse(&current.author.time)).chain(attempt);
+    let times = taken_of(application, all)
+        .map(time_of)
+        .chain(Timestamp::parse(&current.author.time))
+        .chain(attempt);
 
     // A time in the future comes from a wrong clock, and must not end the checkpoints until then.
     let is_recent = |time: Timestamp| time <= now && time.elapsed_at(now) < HOUR;
+    is_settled(application) && !times.into_iter().any(is_recent)
+}
+
+/// Reports whether a write-ahead log, whose last run `began` then, lacks a checkpoint to start from.
+/// After a release it needs another, or a replay would give the earlier code the later rows.
+#[must_use]
+pub fn is_base_due(
+    application: &Application,
+    all: &[Checkpoint],
+    began: Timestamp,
+    attempt: Option<Timestamp>,
+    now: Timestamp,
+) -> bool {
+    let Some(current) = application.current_release() else { return false };
+    let is_base = |it: &Checkpoint| time_of(it) >= began && it.release == application.current;
+    let since = began.max(Timestamp::parse(&current.author.time).unwrap_or_default());
+    let may_try = attempt.is_none_or(|it| it < since && it.elapsed_at(now) >= BASE_RETRY);
+    is_settled(application) && may_try && !taken_of(application, all).any(is_base)
+}
+
+/// Reports whether an application gets checkpoints here, and no release of it is under way.
+fn is_settled(application: &Application) -> bool {
     let is_here = application.place == Place::Engine && application.transaction.is_none();
-    is_covered(application) && is_here && !times.into_iter().any(is_recent)
+    is_covered(application) && is_here
+}
+
+/// Returns the checkpoints that were taken of an application's live data.
+fn taken_of<'a>(
+    application: &Application,
+    all: &'a [Checkpoint],
+) -> impl Iterator<Item = &'a Checkpoint> {
+    all.iter()
+        .filter(|it| it.application == application.name && it.reason != CheckpointReason::Replayed)
 }
 
 /// Reports whether a checkpoint can stand for data that has not changed since. An older one would
@@ -85,6 +120,12 @@ pub fn is_due(
 #[must_use]
 pub fn is_fresh(checkpoint: &Checkpoint, now: Timestamp) -> bool {
     time_of(checkpoint).elapsed_at(now) < DAY
+}
+
+/// Reports whether a checkpoint is too old to be kept for any reason.
+#[must_use]
+pub fn is_expired(checkpoint: &Checkpoint, now: Timestamp) -> bool {
+    time_of(checkpoint).elapsed_at(now) >= WEEK
 }
 
 /// Returns the checkpoints that are no longer kept. An application keeps the first of each hour for a
@@ -100,8 +141,10 @@ pub fn thinned(all: &[Checkpoint], now: Timestamp) -> Vec<&Checkpoint> {
         let period = (&checkpoint.application, period_s, time.seconds() / period_s);
 
         let is_kept = match later.worth(checkpoint) {
-            _ if age >= WEEK => false,
+            _ if is_expired(checkpoint, now) => false,
             Worth::Vital | Worth::Unique => true,
+            // Its time says nothing about when somebody asked for it.
+            _ if checkpoint.reason == CheckpointReason::Replayed => true,
             Worth::Wanted if later.of_same_reason < UNTHINNED => true,
             Worth::Wanted | Worth::Routine => periods.insert(period),
         };
@@ -132,6 +175,8 @@ impl Later {
     fn worth(self, checkpoint: &Checkpoint) -> Worth {
         match checkpoint.reason {
             CheckpointReason::SetAside => Worth::Unique,
+            // It can be made again.
+            CheckpointReason::Replayed => Worth::Routine,
             _ if checkpoint.application.ends_with(BASE_SUFFIX) => Worth::Routine,
             _ if self.in_all == 0 => Worth::Vital,
             CheckpointReason::Release if self.of_same_reason == 0 => Worth::Vital,
@@ -148,7 +193,9 @@ fn with_later_counts(all: &[Checkpoint]) -> Vec<(&Checkpoint, Later)> {
         let reasons = seen.entry(&checkpoint.application).or_default();
         let of_same_reason = reasons.iter().filter(|it| **it == checkpoint.reason).count();
         counted.push((checkpoint, Later { in_all: reasons.len(), of_same_reason }));
-        reasons.push(checkpoint.reason);
+        if checkpoint.reason != CheckpointReason::Replayed {
+            reasons.push(checkpoint.reason);
+        }
     }
     counted.reverse();
     counted
@@ -237,6 +284,38 @@ mod tests {
         ] {
             assert!(!is_due(&other, &all, None, at(999)));
         }
+    }
+
+    #[test]
+    fn a_log_needs_a_checkpoint_of_its_run_and_of_the_release() {
+        let author = Author { time: at(0).rfc3339(), ..Author::default() };
+        let releases = vec![Release { number: 2, author, ..Release::default() }];
+        let shop =
+            Application { releases, current: Some(2), was_sent: true, ..Application::new("shop") };
+        let base = Checkpoint { release: Some(2), ..checkpoint("shop", Hourly, 11) };
+
+        for (only, attempt, expected) in [
+            (base.clone(), None, false),
+            (Checkpoint { release: Some(1), ..base.clone() }, None, true),
+            (Checkpoint { reason: CheckpointReason::Replayed, ..base.clone() }, None, true),
+            (Checkpoint { release: Some(2), ..checkpoint("shop", Hourly, 9) }, Some(1), true),
+            (checkpoint("blog", Hourly, 11), Some(9), false),
+            (checkpoint("blog", Hourly, 11), Some(11), false),
+        ] {
+            let is_due =
+                is_base_due(&shop, std::slice::from_ref(&only), at(10), attempt.map(at), at(12));
+            assert_eq!(is_due, expected, "{only:?}, {attempt:?}");
+        }
+    }
+
+    #[test]
+    fn a_replayed_checkpoint_is_not_thinned_and_does_not_outrank_its_base() {
+        let all =
+            [checkpoint("shop", Hourly, 1), checkpoint("shop", CheckpointReason::Replayed, 2)];
+        assert_eq!(by_worth(&all), [(Worth::Routine, &all[1]), (Worth::Vital, &all[0])]);
+
+        let all = [all[0].clone(), all[1].clone(), checkpoint("shop", Hourly, 3)];
+        assert!(thinned(&all, at(4)).is_empty());
     }
 
     #[test]

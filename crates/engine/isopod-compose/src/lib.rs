@@ -55,6 +55,7 @@ mod schema;
 mod shape;
 mod short;
 mod stored;
+mod wal;
 mod yaml;
 
 pub use check::{MAX_SCALE, check_build_platform, check_deployable, check_runnable};
@@ -77,4 +78,5 @@ pub use project::{Condition, Dependency, Project, Service};
 pub use schema::field_paths;
 pub use shape::parse_duration;
 pub use stored::is_secret_variable;
+pub use wal::KEEP_WAL_LABEL;
 pub use yaml::{FILE_LIMIT_BYTES, parse as parse_yaml};

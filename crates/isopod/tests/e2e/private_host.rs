@@ -264,6 +264,14 @@ fn postgresql_is_upgraded_with_one_command_and_returns_with_another() {
 }
 
 #[test]
+fn postgresql_returns_to_any_second_of_its_log() {
+    match std::env::var("ISOPOD_POSTGRESQL") {
+        Ok(directory) => run_with("postgresql-log", &[("POSTGRESQL", &directory)]),
+        Err(_) => skip("postgresql-log", "needs ISOPOD_POSTGRESQL: run scripts/test --peers"),
+    }
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app::{CheckpointReason, Options};
+use isopod_app::Options;
 use isopod_app_api::{self as api, Caller, Change, Request};
 use isopod_app_service::Requester;
 use isopod_client::Client;
@@ -48,10 +48,7 @@ pub(crate) async fn on_engine(
         Change::Undelete(terms) => Action::Undelete(terms.id.clone()),
         Change::Erase(terms) => Action::Erase(terms.id.clone()),
         Change::Fork(terms) => Action::Fork(crate::forks::parse(name, terms)?),
-        Change::TakeCheckpoint(terms) if terms.hourly => {
-            Action::TakeCheckpoint(CheckpointReason::Hourly)
-        }
-        Change::TakeCheckpoint(_) => Action::TakeCheckpoint(CheckpointReason::Manual),
+        Change::TakeCheckpoint(terms) => crate::checkpoints::parse(terms)?,
         Change::EraseCheckpoint(terms) => Action::EraseCheckpoint(terms.id.clone()),
         Change::ImportCommits(all) => Action::ImportCommits(
             all.iter().map(|it| (it.request_id.clone(), it.commit.clone())).collect(),

@@ -203,8 +203,8 @@ fn is_queued(request: &Request) -> bool {
         Change::Cancel | Change::RunJob(_) => false,
         // Its copying may take an hour, and a fix must not wait for that.
         Change::Fork(_) => false,
-        // An hourly one takes the application's lock only for its pause.
-        Change::TakeCheckpoint(ref terms) => !terms.hourly,
+        // An hourly one takes the application's lock only for its pause, and one of the past never.
+        Change::TakeCheckpoint(ref terms) => !terms.hourly && terms.at.is_none(),
         // Its plan starts from the state that the earlier ones leave.
         Change::Rollback(_) => true,
         // It lays out its files in the application's one directory, even for a dry run.

@@ -34,8 +34,11 @@ pub(super) async fn checkpoints(
     read(&queue, scope, async move |search| {
         anyhow::ensure!(search.find(&name, &[], EFFECT).await?.is_none(), NONE_ON_CLUSTER);
         let directories = Directories { data_root: &data_root, run_directory: ".".as_ref() };
-        let (checkpoints, problems) = isopod_release::checkpoints::list(directories, &name)?;
-        Ok(CheckpointList { checkpoints, problems })
+        let (checkpoints, mut problems) = isopod_release::checkpoints::list(directories, &name)?;
+        let spans = isopod_release::wal::spans(directories, &name, &checkpoints);
+        // A damaged log must not hide the checkpoints.
+        let spans = spans.map_err(|error| problems.push(error.summary())).unwrap_or_default();
+        Ok(CheckpointList { checkpoints, problems, spans })
     })
     .await
 }

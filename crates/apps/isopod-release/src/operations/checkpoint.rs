@@ -169,9 +169,10 @@ impl Worker<'_> {
                 return Err(isopod_checkpoint::Error::TooSlow.into());
             }
             CheckpointReason::Hourly => self.freeze(draft, &data.items, HOURLY_PAUSE_MAX).await?,
-            CheckpointReason::Release | CheckpointReason::Fork | CheckpointReason::Manual => {
-                self.freeze(draft, &data.items, PAUSE_MAX).await?
-            }
+            CheckpointReason::Release
+            | CheckpointReason::Fork
+            | CheckpointReason::Manual
+            | CheckpointReason::Replayed => self.freeze(draft, &data.items, PAUSE_MAX).await?,
         };
 
         let description = Checkpoint {

@@ -25,7 +25,7 @@ use isopod_trash::Origin;
 
 use super::Worker;
 use super::plan::Situation;
-use super::postgres::Upgrade;
+use super::postgres::{Replayed, Upgrade, not_covered};
 use crate::client::{Peer, Progress};
 use crate::engine::resolve;
 use crate::error::{Error, Result};
@@ -126,7 +126,17 @@ impl Worker<'_> {
                 taken.expect("only an hourly one is skipped")
             }
             Start::Checkpoint(id) => id.clone(),
-            Start::Before(time) => last_before(&self.checkpoints().of_application(name)?, *time)?,
+            Start::Before(time) => match Box::pin(self.replay_to(requester, *time)).await? {
+                Replayed::Made(checkpoint) => checkpoint.id,
+                replayed => {
+                    let id = last_before(&self.checkpoints().of_application(name)?, *time)?;
+                    if matches!(replayed, Replayed::NotCovered) {
+                        self.peer
+                            .warn(format!("{}. This uses checkpoint {id}", not_covered(*time)));
+                    }
+                    id
+                }
+            },
         };
         Ok(self.checkpoints().open(name, &id)?)
     }
@@ -418,7 +428,7 @@ fn create_mounted(top: &Path, inner: &Path) -> Result<()> {
     Ok(std::fs::create_dir_all(&path).map_err(FileError::at("create", &path))?)
 }
 
-fn to_the_second(time: Timestamp) -> String {
+pub(super) fn to_the_second(time: Timestamp) -> String {
     Timestamp::from_nanos(i128::from(time.seconds()) * 1_000_000_000).rfc3339()
 }
 

@@ -68,6 +68,13 @@ impl Worker<'_> {
             let cause = isopod_base::chain(&error);
             self.peer.warn(format!("the record of {} is out of date: {cause}", self.engine.name));
         }
+
+        // A log is copied until its server is gone, so it cannot be erased with the checkpoints.
+        if matches!(change.verb, Verb::Down { now: true, .. }) {
+            for log in self.checkpoints().logs(self.engine.name)? {
+                log.erase_runs_without_data()?;
+            }
+        }
         Ok(())
     }
 

@@ -88,6 +88,7 @@ impl<'a> Worker<'a> {
             Action::TakeCheckpoint(reason) => {
                 return self.checkpoint(&author, *reason).await.map(drop);
             }
+            Action::ReplayTo(time) => return Box::pin(self.take_at(&requester, *time)).await,
             Action::EraseCheckpoint(id) => {
                 return Ok(self.checkpoints().erase(self.engine.name, id)?);
             }
@@ -121,6 +122,7 @@ impl<'a> Worker<'a> {
             | Action::Cancel
             | Action::Erase(_)
             | Action::TakeCheckpoint(_)
+            | Action::ReplayTo(_)
             | Action::EraseCheckpoint(_)
             | Action::Lifecycle(_) => {
                 unreachable!("they have returned")
@@ -215,6 +217,7 @@ impl<'a> Worker<'a> {
         }
         self.check_visitors(&goal.model)?;
         self.review_release(&mut goal, submission, accepted).await?;
+        self.review_logs(&goal).await?;
         self.engine.check_host(&goal, submission).await?;
         Ok(goal)
     }

@@ -4,6 +4,7 @@
 //! conventions of the official image, which its many descendants share: `PG_MAJOR` and `PGDATA`.
 
 mod convert;
+mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -19,6 +20,7 @@ use isopod_docker_types::{Mount, VolumeOptions};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::convert::run as upgrade;
+pub(super) use self::replay::{Replayed, not_covered};
 use super::{Worker, is_anonymous};
 use crate::error::{Error, Result};
 use crate::store::Goal;

@@ -141,6 +141,15 @@ pub fn convert(project: &Project, target: &Target) -> Result<Application> {
         let text = "x-isopod.rehearse needs checkpoints, and a cluster takes none: remove it";
         return Err(isopod_compose::ComposeError::Project(text.into()));
     }
+    for service in project.services.values() {
+        if service.keeps_wal()? {
+            let (name, label) = (&service.name, isopod_compose::KEEP_WAL_LABEL);
+            let text = format!(
+                "services.{name}: {label} needs checkpoints, and a cluster takes none: remove it"
+            );
+            return Err(isopod_compose::ComposeError::Project(text));
+        }
+    }
     let all = ProjectSpec::read(project);
     let image_configs = image_configs(target)?;
 
