@@ -76,7 +76,7 @@ remote rollback --data --yes --checkpoint "$(grep -oP '(?<=--checkpoint )\w+' up
 is '16|1001|7MB' state
 
 # Nothing starts after a failure that has deleted the old files. Here the new directory's name is too long.
-said=$(MORE=", PGDATA: /var/lib/postgresql/$(printf %0300d 0)" \
+said=$(MORE=", PGDATA: /var/lib/postgresql/new/$(printf %0300d 0)" \
     up 18 /var/lib/postgresql --accept upgrade:db --rehearse=false 2>&1) && false
 [[ $said == *'cannot install the data'* && $said != *Rehearsal* ]]
 fails 'is incomplete' up 16 /var/lib/postgresql/data
