@@ -162,7 +162,6 @@ fn commit_time(body: &[u8]) -> Option<Timestamp> {
 }
 
 /// Returns the number of valid records in the bytes from an LSN on. It is the fuzzer's entry point.
-#[doc(hidden)]
 #[must_use]
 pub fn count_records(start: u64, bytes: &[u8]) -> usize {
     Window { start, bytes: bytes.to_vec(), segment_bytes: 1 << 20 }.records(None).len()
