@@ -32,13 +32,21 @@
   note: '{{.loopback}} listens on 127.0.0.1, so the image has a relay, through which visitors reach it'
 # A program may have its own names for the address on which it listens.
 - if: not (or .site .own_dockerfile)
-  reads: '(?:APP|HTTP|LISTEN|SERVER|WEB)_PORT'
+  reads: '(?:APP|HTTP|LISTEN|SERVER|SRV|WEB)_PORT'
   each: true
   add: {defaults: '{{.it}}={{or .inner_port .port}}'}
 - if: and (eq .language "Go" "Rust") (not .own_dockerfile)
   reads: '(?:(?:APP|LISTEN|SERVER)_)?HOST'
   each: true
   add: {defaults: '{{.it}}=0.0.0.0'}
+# Without a variable for the port, the one for the address has both.
+- {reads: '(?:(?:APP|HTTP|LISTEN|SERVER|SRV|WEB)_)?PORT', mark: has_port_variable}
+- if: and (eq .language "Go" "Rust") (not (or .has_port_variable .own_dockerfile))
+  reads: '(?:(?:APP|BIND|HTTP|HTTP_LISTEN|LISTEN|SERVER)_)?ADDR|(?:BIND|HTTP|LISTEN|SERVER)_ADDRESS'
+  each: true
+  add: {defaults: '{{.it}}=0.0.0.0:{{or .inner_port .port}}'}
+- {if: eq .language "Go", source: '.*\.go', match: '(?:Listen(?:AndServe)?|Run|Start)\(os\.Getenv\("PORT"\)', set: {port_prefix: ':'}}
+- {if: eq .language "Go", file: '\.env(?:\.\w+)?', match: '(?m)^PORT *= *["'']?:\d', set: {port_prefix: ':'}}
 # The program ends without these variables, if it reads them as it starts.
 - if: not (or .site .own_dockerfile)
   source: '.*\.py'
@@ -54,6 +62,7 @@
 # name also tells a server that listens only on 127.0.0.1 from one that the proxy can reach.
 - if: not .own_dockerfile
   set: {check: "bash -c ': </dev/tcp/$HOSTNAME/{{.port}}'"}
+- {if: not .own_dockerfile, text: '{{join .required " "}}', match: '\b((?:APP|SITE)_URL|CORS_ORIGIN)\b', each: true, add: {url_variables: '{{.it}}'}}
 - text: '{{join .url_variables " "}}'
   match: '(\w+)'
   each: true
@@ -75,7 +84,7 @@
   note: 'the directory `{{.uploads}}` becomes the volume `uploads`, which later releases leave as it is'
 # Keys that only the program itself needs to know. Rack wants 64 characters.
 - if: not (or .site .django .symfony .laravel)
-  reads: '(?:(?:ACCESS_TOKEN|APP|AUTH|BETTER_AUTH|COOKIE|CSRF|FLASK|JWT|PAYLOAD|REFRESH_TOKEN|SESSION|TOKEN)_)?SECRET(?:_KEY)?'
+  reads: '(?:(?:ACCESS_TOKEN|APP|AUTH|BETTER_AUTH|COOKIE|CSRF|FLASK|JWT(?:_ACCESS|_REFRESH)?|PAYLOAD|REFRESH_TOKEN|(?:EXPRESS_)?SESSION|TOKEN)_)?SECRET(?:_KEY)?|(?:COOKIE|FLASK|JWT|SESSION)_KEY|SECURITY_PASSWORD_SALT'
   each: true
   passwords: ['{{.it}}']
   environment: {'{{.it}}': '{{printf "${%s:?}" .it}}{{if eq .language "Ruby"}}{{printf "${%s:?}" .it}}{{end}}'}
@@ -93,7 +102,7 @@
   environment: {'{{.it}}': '{{.sqlite_url}}'}
 - if: &has_fixed_path and .unknown_sqlite (not .moves_sqlite) (not .own_dockerfile)
   source: '.*'
-  match: '["''](?:(?:jdbc:)?sqlite3?:(?://)?|file:)?\.?/?(\w[\w/-]*\.(?:db|sqlite3?))["''?]'
+  match: '["''](?:(?:jdbc:)?sqlite3?:(?://)?|file:)?(?:/\.\./|\.?/?)(\w[\w/-]*\.(?:db|sqlite3?))["''?]'
   each: true
   add: {sqlite_files: '{{.it}}{{if .has_instance}} instance/{{.it}}{{end}}{{if ne (directory .path) "."}}{{if eq .language "Python" "Node" "PHP"}} {{directory .path}}/{{.it}}{{end}}{{end}}'}
 - if: *has_fixed_path
@@ -101,8 +110,32 @@
   match: '(?m)[: ](?:\./)?(\w[\w/-]*\.(?:db|sqlite3?))$'
   each: true
   add: {sqlite_files: '{{.it}}'}
+- if: and .unknown_sqlite (not (or .moves_sqlite .sqlite_files .own_dockerfile))
+  reads: '(?:DATABASE|DB|SQLITE(?:_DB)?)_(?:FILE|PATH)'
+  each: true
+  mark: moves_sqlite
+  environment: {'{{.it}}': /data/app.db}
+- {if: and .unknown_sqlite (not .own_dockerfile), reads: '(?:DATABASE|DB)_(?:\w+_)?DIALECT', add: {defaults: '{{.it}}=sqlite'}}
 - {if: or .moves_sqlite .sqlite_files, mark: sqlite, volumes: {data: /data}}
 - if: .sqlite_files
   note: 'SQLite files are kept in the volume `data`, if the program opens them as {{join .sqlite_files " or "}}'
 - if: and .unknown_sqlite (not .moves_sqlite) (not .sqlite_files)
   note: 'each release deletes an SQLite file outside a volume: move it into one, or run `isopod init --add postgres`'
+
+# The author loads this file by hand. It goes only into a new database, and never with accounts, whose passwords are public.
+- if: not (or .release .migrate .migrates_at_start .own_dockerfile .site)
+  file: '(?:(?:app|config|data|database|db|sql|src/main/resources)/)?(?:create_tables|database|db|init|schema|tables)\.sql|\w+/schema\.sql'
+  match: '(?is)\A(.*create table.*)'
+  except: '(?is).*(?:create database|\nuse |\n\\c|owner to|\ngrant ).*|.*passw.*insert .*'
+  set: {schema: '{{.path}}'}
+# A program that makes its own tables may fail if they exist, or skip its other first steps.
+- if: .schema
+  source: '.*'
+  match: '(?i)create table|automigrate|\.sync\(|create_all|synchronize|ddl-auto\W+(?:create|update)|generate-ddl\W+true|(?:init\.|initialization-)mode'
+  replace: {schema: ''}
+- {uses: '(?:flyway|liquibase).*', replace: {schema: ''}}
+- {if: .schema, source: '.*', match: '\.sql\b', mark: reads_schema}
+- {if: .reads_schema, source: '.*\.py', match: '(?:click|cli)\.command\(.init-?db', replace: {reads_schema: ''}}
+- {if: or .reads_schema (not (or (and .sqlite_files (ne .language "Java")) .postgres .mysql .mariadb)), replace: {schema: ''}}
+- {if: .schema, note: 'a new database starts with {{.schema}}, and later changes of that file do not reach it'}
+- {if: and .schema .sqlite_files, add: {packages: sqlite3}}

@@ -39,7 +39,7 @@
 - {if: *has_own_names, reads: '(?:DATABASE|DB|POSTGRES|PG|MYSQL|SQL)_?(?:USER(?:NAME)?|NAME|DATABASE|DB)', each: true, environment: {'{{.it}}': app}}
 - {if: *has_own_names, reads: '(?:DATABASE|DB|POSTGRES|PG|MYSQL|SQL)_?(?:PASS(?:WORD)?|PWD)', each: true, environment: {'{{.it}}': '{{.sql_password}}'}}
 - {if: *has_own_names, uses: knex, reads: '(?:DATABASE|DB)_CLIENT', environment: {'{{.it}}': '{{if .postgres}}pg{{else if .old_mysql_driver}}mysql{{else}}mysql2{{end}}'}}
-- {if: *has_own_names, reads: '(?:DATABASE|DB)_DIALECT', environment: {'{{.it}}': '{{if .postgres}}postgres{{else}}mysql{{end}}'}}
+- {if: *has_own_names, reads: '(?:DATABASE|DB)_(?:\w+_)?DIALECT', environment: {'{{.it}}': '{{if .postgres}}postgres{{else}}mysql{{end}}'}}
 - if: and .sql .rocket
   source: '.*\.rs'
   match: '#\[database\("(\w+)"'
@@ -79,6 +79,7 @@
   environment:
     '{{if .spring}}SPRING_DATA_{{end}}MONGODB_URI': &mongo 'mongodb://app:${MONGO_PASSWORD:?}@mongo:27017/app?authSource=admin'
 - {if: .mongo, reads: '\w*(?:MONGO|ATLAS)\w*_(?:UR[IL]|STRING)', each: true, environment: {'{{.it}}': *mongo}}
+- {if: and .mongo .spring, file: 'pom\.xml', match: 'spring-boot-starter-parent</artifactId>\s*<version>[4-9]\.', environment: {SPRING_MONGODB_URI: *mongo}}
 - {if: and .mongo (not .sql), reads: '(?:DATABASE|DB)(?:_UR[IL]|_STRING|_CONNECT\w*)?', each: true, environment: {'{{.it}}': *mongo}}
 
 - if: .redis

@@ -10,6 +10,9 @@
       MARIADB_ROOT_HOST: localhost
     volumes:
       - mariadb:/var/lib/mysql
+{{if .schema}}
+    configs: [{source: schema, target: /docker-entrypoint-initdb.d/schema.sql}]
+{{end}}
     healthcheck: {test: healthcheck.sh --connect --innodb_initialized, interval: 5s, start_period: 2m}
     labels:
       isopod.io/backup-command: MYSQL_PWD=$$MARIADB_PASSWORD mariadb-dump -u app --single-transaction app

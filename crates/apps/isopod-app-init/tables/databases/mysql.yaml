@@ -10,6 +10,9 @@
       MYSQL_ROOT_HOST: localhost
     volumes:
       - mysql:/var/lib/mysql
+{{if .schema}}
+    configs: [{source: schema, target: /docker-entrypoint-initdb.d/schema.sql}]
+{{end}}
     healthcheck:
       test: MYSQL_PWD=$$MYSQL_PASSWORD mysqladmin -h 127.0.0.1 -u app ping
       interval: 5s

@@ -2,6 +2,11 @@
 {{part "assets"}}
 
 {{end}}
+{{if .go_tool}}
+FROM golang:1.26 AS tool
+RUN CGO_ENABLED=0 go install {{.go_tool}}
+
+{{end}}
 FROM golang:{{.version}} AS build
 WORKDIR /app
 {{if not .needs_source}}
@@ -23,6 +28,9 @@ RUN rm -rf vendor && find . -name '*.go' -delete && find . -type d -empty -delet
 FROM debian:trixie-slim
 {{part "packages"}}
 {{part "user"}}
+{{if .go_tool}}
+COPY --from=tool /go/bin /usr/local/bin
+{{end}}
 COPY --from=build --chown=app:app /app ./
 USER app
 ENV PATH=/app/bin:$PATH

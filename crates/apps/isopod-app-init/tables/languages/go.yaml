@@ -11,7 +11,7 @@
 - {file: 'go\.mod', match: '=>\s*\.', mark: needs_source}
 
 # A program with several drivers stays on SQLite, unless a variable leads it elsewhere.
-- {uses: &sqlite '(?:indirect:)?(?:github\.com/mattn/go-sqlite3|modernc\.org/sqlite)', mark: prefers_sqlite}
+- {uses: &sqlite '(?:indirect:)?(?:github\.com/mattn/go-sqlite3|github\.com/ncruces/go-sqlite3|modernc\.org/sqlite)', mark: prefers_sqlite}
 - {reads: '(?:DATABASE|DB|POSTGRES|PG|MYSQL)_?(?:UR[IL]|HOST)', replace: {prefers_sqlite: ''}}
 - {if: not .prefers_sqlite, uses: 'github\.com/(?:lib/pq|jackc/pgx.*)|gorm\.io/driver/postgres', mark: postgres}
 - {if: not .prefers_sqlite, uses: 'github\.com/go-sql-driver/mysql|gorm\.io/driver/mysql', mark: mysql}
@@ -22,9 +22,24 @@
 - {uses: *sqlite, if: not (or .postgres .mysql), mark: unknown_sqlite}
 - {uses: 'github\.com/gin-gonic/gin', environment: {GIN_MODE: release}}
 
+# Migrations run by their own tool, unless the program has it built in.
+- {uses: 'github\.com/(?:pressly/goose|golang-migrate/migrate).*', mark: migrates_at_start}
+- {source: '.*\.go', match: '\.sql"|go:embed .*(?:\.sql|migrations)|AutoMigrate', mark: migrates_at_start}
+- if: &needs_tool and .postgres (not (or .migrates_at_start .release))
+  file: '([\w/-]+)/\d\w*\.up\.sql'
+  set:
+    go_tool: -tags postgres github.com/golang-migrate/migrate/v4/cmd/migrate@v4.18.3
+    release: 'migrate -path {{.it}} -database "$DATABASE_URL" up'
+- if: *needs_tool
+  file: '[\w/-]+/\d\w*\.sql'
+  match: '-- \+goose Up'
+  set:
+    go_tool: -tags no_clickhouse,no_libsql,no_mssql,no_mysql,no_sqlite3,no_vertica,no_ydb github.com/pressly/goose/v3/cmd/goose@v3.24.3
+    release: 'goose -dir {{directory .path}} postgres "$DATABASE_URL" up'
+
 # A Procfile names the programs as `go install` does. The last stage has no Go.
 - {text: '{{.web}}', match: '^go run \S+$', replace: {web: ''}}
-- {if: .commands, set: {main: ./..., output: bin/}}
+- {if: and .commands (or .web (not .go_tool)), set: {main: ./..., output: bin/}}
 - {file: '[\w.-]+\.go', match: '(?ms)\A(.*?)^func main\(', except: '(?s).*build (?:ignore|mage).*', set: {main: .}}
 - {file: '(?:cmd/)?[\w-]*(?:server|web|api|app|http)[\w-]*/\w+\.go', match: '(?m)^func main\(', set: {main: './{{directory .path}}'}}
 - {file: 'cmd/([\w-]+)/\w+\.go', match: '(?m)^func main\(', except: '.*(?:admin|bench|cli|ctl|gen|migrat|seed|tool|worker).*', set: {main: './{{directory .path}}'}}
@@ -50,6 +65,6 @@
   as: port
   set: {loopback: '{{.path}}'}
 - {if: .reads_port, source: '.*\.go', match: '(?:Listen\w*\((?:"tcp", )?|Run\(|Start\(|Addr: *)(?:fmt\.Sprintf\()?"(?:localhost|127\.0\.0\.1):(?:%|" *\+)', set: {loopback: '{{.path}}'}}
-- {source: '.*\.go', match: 'godotenv\.Load\([^)]*\)[^{]*\{\s*(?:log\.(?:Fatal|Panic)|panic)', mark: needs_dotenv}
+- {source: '.*\.go', match: 'godotenv\.(?:Load|Read)\(|SetConfigFile\("\.env"', mark: needs_dotenv}
 - {if: not (or .reads_port .own_dockerfile), mark: guessed_port}
 - {set: {usual_port: '8080'}}

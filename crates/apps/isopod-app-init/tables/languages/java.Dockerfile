@@ -23,6 +23,9 @@ RUN mkdir -p conf/Catalina/localhost && sed -i 's/port="8080"/port="{{.port}}"/'
 
 FROM eclipse-temurin:{{.version}}-jre
 {{end}}
+{{if .packages}}
+{{part "packages"}}
+{{end}}
 {{part "user"}}
 {{if .tomcat}}
 COPY --from=build /site /usr/local/tomcat/webapps/ROOT
@@ -33,6 +36,9 @@ COPY --from=build /app/app.jar ./
 {{end}}
 {{if .has_webapp}}
 COPY src/main/webapp src/main/webapp
+{{end}}
+{{if .reads_resources}}
+COPY --chown=app:app src/main/resources src/main/resources
 {{end}}
 USER app
 {{if .spring}}

@@ -3,6 +3,7 @@
 - {file: 'pom\.xml', match: '<(?:java\.version|(?:maven\.compiler\.)?(?:release|target|source))>(?:1\.)?(\d+)<', as: minimum}
 - {file: 'build\.gradle(?:\.kts)?', match: '(?:JavaLanguageVersion\.of\(|jvmToolchain\(|VERSION_(?:1_)?|sourceCompatibility\s*=\s*.?(?:1\.)?)(\d+)', as: minimum}
 - {file: 'pom\.xml', match: 'spring-boot-starter-parent</artifactId>\s*<version>[12]\.', set: {minimum: '8'}}
+- {file: 'pom\.xml', match: 'spring-boot-starter-parent</artifactId>\s*<version>3\.[01]\.', set: {minimum: '17'}}
 - {file: 'pom\.xml', match: '<packaging>war<', mark: is_war}
 - {file: 'pom\.xml', match: 'jakarta\.(?:servlet|platform)', mark: jakarta}
 - {if: and .is_war (not .jakarta), set: {minimum: '8'}}
@@ -11,6 +12,8 @@
   source: '.*\.java'
   match: '\.isBlank\(\)|\b(?:List|Map|Path|Set)\.of\(|\bFiles\.(?:read|write)String\(|import java\.net\.http\.'
   replace: {minimum: '11'}
+# Lombok fails on each JDK that is newer than itself.
+- {if: eq .minimum "19" "20" "22" "23" "24", uses: lombok, set: {version: '{{.minimum}}'}}
 # Only the long-term releases have maintained images.
 - {if: .minimum, text: '>={{.minimum}}', choose: {version: ['8', '11', '17', '21', '25']}}
 - {set: {version: '21'}, add: {ignored: target build .gradle}}
@@ -52,6 +55,8 @@
 - {if: or .spring .has_server, set: {web: java -jar app.jar}}
 # Only a WAR includes these pages, and Spring Boot also finds them below its directory.
 - {if: and .spring (not .is_war), file: 'src/main/webapp/.*\.jsp', mark: has_webapp}
+# The author runs the program in its checkout, where these paths exist.
+- {source: 'src/main/.*', match: '(?m)^[^#\n]*["'':= ](?:\./)?src/main/resources', mark: reads_resources}
 
 - {if: not (or .spring .quarkus .tomcat .reads_port .own_dockerfile), mark: guessed_port}
 - {if: .guessed_port, source: '.*\.(?:java|kt)', match: '\b(?:port|setPort|start|listen|Server|InetSocketAddress)\((\d{4})\b', as: port}

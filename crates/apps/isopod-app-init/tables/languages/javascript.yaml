@@ -29,11 +29,11 @@
   file: 'package-lock\.json'
   match: '"lockfileVersion": *1\b'
   set: {js_install: npm ci --legacy-peer-deps, js_prune: npm prune --omit=dev --legacy-peer-deps}
-# A later lock file does not say whether it was made with that flag.
+# A later lock file does not say whether it was made with that flag, and may lack what a later npm wants.
 - if: eq .js "npm"
   file: 'package-lock\.json|npm-shrinkwrap\.json'
   add: {js_manifests: '{{.path}}'}
-  set: {js_install: npm ci || npm ci --legacy-peer-deps}
+  set: {js_install: npm ci || npm install --legacy-peer-deps}
 - if: eq .js "npm"
   set:
     js_install: npm install || npm install --legacy-peer-deps
@@ -94,7 +94,7 @@
 - {file: '(?:client|frontend|ui|web|webui)/(?:build|dist)/index\.html', replace: {front_end: ''}}
 - {if: .front_end, file: '(?:client|frontend|ui|web|webui)/pnpm-lock\.yaml', set: {front_end_install: npx --yes pnpm@10 install}}
 - {if: .front_end, file: '(?:client|frontend|ui|web|webui)/yarn\.lock', set: {front_end_install: npx --yes yarn@1 install --frozen-lockfile}}
-- {if: .front_end, file: '(?:client|frontend|ui|web|webui)/package-lock\.json', set: {front_end_install: (npm ci || npm ci --legacy-peer-deps)}}
+- {if: .front_end, file: '(?:client|frontend|ui|web|webui)/package-lock\.json', set: {front_end_install: (npm ci || npm install --legacy-peer-deps)}}
 - if: .front_end
   mark: js_needs_source
   add: {ignored: '**/node_modules'}

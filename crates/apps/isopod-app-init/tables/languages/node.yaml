@@ -6,6 +6,7 @@
 - {file: 'package\.json', match: '"(?:mongoose": *"[~^]?[1-4]|mongodb": *"[~^]?[12])\.', set: {mongo_version: '4.4'}}
 - {uses: 'redis|ioredis|bull|bullmq', mark: redis}
 - {uses: 'sqlite3|better-sqlite3', if: not (or .postgres .mysql), mark: unknown_sqlite}
+- {if: not (or .postgres .mysql), source: '.*\.[cm]?[jt]s', match: '["'']node:sqlite', mark: unknown_sqlite}
 
 - {file: '(?:src/)?prisma/(?:schema/)?[\w-]+\.prisma', match: 'datasource[^}]*provider\s*=\s*"(\w+)"', as: prisma}
 - {if: .prisma, add: {packages: openssl}}
@@ -58,6 +59,21 @@
 - {uses: '(?:dev:)?next-auth', passwords: [AUTH_SECRET], environment: {AUTH_SECRET: '${AUTH_SECRET:?}', NEXTAUTH_SECRET: '${AUTH_SECRET:?}'}, add: {url_variables: NEXTAUTH_URL}}
 - {file: 'package\.json', match: '"nuxt": *"[~^]?[12]\.', set: {web: nuxt start}}
 - {uses: '(?:dev:)?nuxt', set: {web: node .output/server/index.mjs}, add: {ignored: .nuxt .output}}
+# With the variable of Google's builder, this adapter installs the one for Node.
+- {file: 'package\.json', match: '"@sveltejs/adapter-auto": *"[~^]?[3-9]\.', mark: auto_adapter}
+- {uses: '(?:dev:)?@sveltejs/adapter-(?:node|static)', replace: {auto_adapter: ''}}
+- {if: .auto_adapter, file: '(?:svelte|vite)\.config\.\w+', match: 'adapter-auto', set: {web: node build}, add: {url_variables: ORIGIN}, replace: {js_build: 'GCP_BUILDPACKS=1 {{.js_build}}'}}
+# Earlier releases lack that, so the one for Node takes their name.
+- if: eq .js "npm"
+  file: 'package\.json'
+  match: '"@sveltejs/adapter-auto": *"[~^]?[12]\.'
+  mark: old_auto_adapter
+- if: .old_auto_adapter
+  file: 'svelte\.config\.js'
+  match: adapter-auto
+  set: {web: node build}
+  add: {url_variables: ORIGIN}
+  replace: {js_build: 'npm install --no-save --legacy-peer-deps @sveltejs/adapter-auto@npm:@sveltejs/adapter-node@1 && {{.js_build}}'}
 - {uses: '(?:dev:)?@sveltejs/adapter-node', set: {web: node build}, add: {url_variables: ORIGIN}}
 - {uses: '(?:dev:)?@astrojs/node', set: {web: node dist/server/entry.mjs}}
 - {uses: '@nestjs/core', file: 'package\.json', key: '/scripts/start:prod', as: web}

@@ -6,6 +6,9 @@ RUN install-php-extensions {{join .extensions " "}} \
 {{if .short_tags}}
 RUN echo 'short_open_tag = On' >"$PHP_INI_DIR/conf.d/tags.ini"
 {{end}}
+{{if .packages}}
+{{part "packages"}}
+{{end}}
 WORKDIR /app
 {{if .symfony}}
 ENV APP_ENV=prod

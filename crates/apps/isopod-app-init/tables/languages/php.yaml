@@ -3,6 +3,8 @@
 - {file: 'composer\.json', key: /require/php, match: '(?:^|[^.\d])8\b', choose: {version: &versions ['8.4', '8.3', '8.5', '8.2', '8.1', '7.4']}}
 - {file: 'composer\.json', key: /config/platform/php, match: '^(\d+\.\d+)', as: version}
 - {file: 'composer\.json', key: /require/php, choose: {version: *versions}}
+# PHP 8 has dropped these functions.
+- {source: '.*\.php', match: '(?m)^\s*if *\(!?get_magic_quotes_gpc\(|= *(?:each|create_function)\(|^function __autoload', set: {version: '7.4'}}
 - {set: {version: '8.4', stop_signal: SIGTERM}}
 # Composer has work if the program needs packages or an autoloader, and the repository has not committed them.
 - {uses: '[^/]+/.*', mark: composer}
@@ -82,6 +84,14 @@
 - {if: not .front_controller, source: '.*\.php', match: 'imagecreate|gd_info', add: {extensions: gd}}
 - {if: not .front_controller, source: '.*\.php', match: ZipArchive, add: {extensions: zip}}
 - {if: not .front_controller, source: '.*\.php', match: 'IntlDateFormatter|NumberFormatter|Transliterator|idn_to_', add: {extensions: intl}}
+- {if: not (or .laravel .symfony), source: '.*\.php', match: '["'']sqlite:|new \\?SQLite3\(', mark: unknown_sqlite}
+- {if: not (or .laravel .symfony .unknown_sqlite), reads: '(?:DATABASE|DB|MYSQL|PG|POSTGRES)_?HOST', mark: reads_database}
+- {if: .reads_database, source: '.*\.php', match: 'mysqli|["'']mysql:', mark: mysql, add: {extensions: pdo_mysql}}
+- {if: and .reads_database (not .mysql), source: '.*\.php', match: 'pg_connect|["'']pgsql:', mark: postgres, add: {extensions: pdo_pgsql pgsql}}
+- if: not (or .mysql .postgres .unknown_sqlite .front_controller)
+  source: '.*\.php'
+  match: 'mysqli_connect\(|new mysqli\(|["'']mysql:'
+  note: '{{.path}} needs MySQL: run `isopod init --add mysql`, and make it read the address from DATABASE_URL'
 - {source: '.*\.php', match: 'Dotenv::create\w*\([^;]*(?:;\s*\$\w+)?->load\(', mark: needs_dotenv}
 # With the settings for production, visitors would get this code as text.
 - {if: not .front_controller, source: '.*\.php', match: '(?m)^<\?\s', mark: short_tags}

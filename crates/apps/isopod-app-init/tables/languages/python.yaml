@@ -1,6 +1,11 @@
 - {file: '\.python-version|runtime\.txt', match: '(?m)^(?:python-)?(3\.\d+)', as: version}
 - {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^python[ ="]+(3\.\d+)', as: version}
 - {file: Pipfile, key: /requires/python_version, match: '^(3\.\d+)', as: version}
+# A lock file has only the wheels of its time, so those choose among the versions that the project allows.
+- {file: &locks '(?:poetry|uv)\.lock', match: '-cp3(?:9|1[01])-cp', mark: has_old_wheels}
+- {file: *locks, match: '-cp31[3-9]-cp', replace: {has_old_wheels: ''}}
+- {if: .has_old_wheels, file: 'pyproject\.toml', key: /project/requires-python, choose: &old_versions {version: ['3.11', '3.10', '3.12', '3.9']}}
+- {if: .has_old_wheels, file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *old_versions}
 - {file: 'pyproject\.toml', key: /project/requires-python, choose: &versions {version: ['3.13', '3.12', '3.14', '3.11', '3.10', '3.9']}}
 - {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
 # These releases import modules that later ones of Python or setuptools have dropped.
@@ -18,7 +23,7 @@
   set: {version: '3.9'}
 - if: not .needs_3_12
   file: *pins
-  match: '(?im)^(?:flask==2\.[0-2]\.|gunicorn==20\.|pyyaml==(?:5|6\.0\s)|psycopg2(?:-binary)?==2\.9\.\d\b|greenlet==(?:2|3\.0)\.|numpy==(?:1|2\.0)\.|pandas==(?:1|2\.[01])\.|pillow==(?:9|10\.[0-3])\.|lxml==(?:4|5\.[01])\.|pydantic==2\.[0-7]\.|aiohttp==3\.\d\.|cffi==1\.1[0-6]\.|asyncpg==0\.2)'
+  match: '(?im)^(?:flask==2\.[0-2]\.|gunicorn==20\.|pyyaml==(?:5|6\.0\s)|psycopg2(?:-binary)?==2\.9\.\d\b|greenlet==(?:2|3\.0)\.|numpy==(?:1|2\.0)\.|pandas==(?:1|2\.[01])\.|pillow==(?:9|10\.[0-3])\.|lxml==(?:4|5\.[01])\.|pydantic==2\.[0-7]\.|aiohttp==3\.\d\.|cffi==1\.1[0-6]\.|asyncpg==0\.2|pydantic==1\.|sqlalchemy==(?:1\.|2\.0\.[12]?\d\b)|msgspec==0\.1[0-8]\.|uvloop==0\.1|gevent==2[0-3]\.|matplotlib==3\.[5-8]\.|scikit.learn==1\.[1-4]\.|django[=~]=4\.)'
   set: {version: '3.11'}
 - {set: {version: '3.13'}, add: {ignored: '**/__pycache__ .venv venv'}}
 
@@ -66,12 +71,19 @@
 - if: and .django (not .settings) (not .own_dockerfile)
   refuse: '{{.manage}} sets no default for DJANGO_SETTINGS_MODULE: add one'
 - {if: .django, file: '(?:[\w-]+/)?(\w+)/wsgi\.py', set: {wsgi: '{{.it}}.wsgi'}}
+- {if: .django, source: '.*/models\.py', match: 'models\.Model\b', mark: lacks_migrations}
+- {file: '.*/migrations/\w+\.py', replace: {lacks_migrations: ''}}
 - if: .django
   passwords: [DJANGO_SECRET_KEY]
   environment: {DJANGO_SECRET_KEY: '${DJANGO_SECRET_KEY:?}', DJANGO_ALLOWED_HOSTS: '{{or .domain "localhost"}}'}
   files: {'{{.root}}production_settings.py': django}
-  set: {migrate: 'python {{.manage}} migrate --no-input'}
-- {if: and .django (not .manager), add: {tools: django}}
+  set: {migrate: 'python {{.manage}} migrate --no-input{{if .lacks_migrations}} --run-syncdb{{end}}'}
+# The settings name the release that has written them.
+- {if: and .django (not .manager), source: '.*settings\.py', match: 'using Django ([2-9])\.', as: django_major}
+- {if: eq .django_major "2" "3", replace: {version: '3.9'}}
+- {if: and .django (not .manager), add: {tools: "{{if .django_major}}'django=={{.django_major}}.*'{{else}}django{{end}}"}}
+- {uses: pillow, mark: has_pillow}
+- {if: and .django (not .has_pillow), source: '.*/models\.py', match: 'models\.ImageField', add: {tools: pillow}}
 # Settings that read these would fail without them.
 - {if: .django, reads: '(?:DJANGO_)?DEBUG', each: true, environment: {'{{.it}}': '0'}}
 - {if: .django, source: '(?:.*/)?settings(?:/\w+)?\.py', match: 'env\.(?:dj_)?db|dj_database_url', mark: parses_url}
@@ -134,9 +146,11 @@
 - {if: not (or .postgres .mysql .django), uses: '(?:flask-)?sqlalchemy|sqlmodel|peewee', mark: unknown_sqlite}
 - {if: not (or .postgres .mysql .django), source: '.*\.py', match: 'sqlite3\.connect\(', mark: unknown_sqlite}
 - {uses: flask-sqlalchemy, mark: has_instance}
+- {uses: flask, source: '.*\.py', match: '\.instance_path\b', mark: has_instance}
 - {set: {sqlite_url: 'sqlite:////data/app.db'}}
 # Without migrations, the author makes the tables in a shell, or in a block that a server never runs.
-- if: and .has_instance (not .migrate)
+- if: not .migrate
+  uses: flask-sqlalchemy
   text: '{{.wsgi}}'
   match: '^([\w.]+):'
   set: {wsgi_module: '{{.it}}'}

@@ -9,6 +9,10 @@ RUN cargo install {{.tool}} --locked --no-default-features --features {{.backend
 {{end}}
 FROM rust:{{.version}} AS build
 WORKDIR /app
+{{if .builds_with_node}}
+{{part "node"}}
+{{part "javascript"}}
+{{end}}
 {{if .sqlx_offline}}
 ENV SQLX_OFFLINE=true
 {{end}}
@@ -41,7 +45,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && mkdir /programs \
     && find target/release -maxdepth 1 -type f -executable -exec cp {} /programs \;
 # The program may read any other file, such as a template.
-RUN find . -name '*.rs' -delete && mkdir -p target && mv /programs target/release
+RUN {{if .builds_with_node}}rm -rf node_modules .npmrc && {{end}}find . -name '*.rs' -delete && mkdir -p target && mv /programs target/release
 
 FROM debian:trixie-slim
 {{part "packages"}}

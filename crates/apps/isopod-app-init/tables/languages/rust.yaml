@@ -40,6 +40,8 @@
 - {file: 'src/bin/([\w-]+)\.rs', as: program}
 - {if: .program, set: {web: 'target/release/{{.program}}'}}
 
+# A build script may run the front end's tools.
+- {if: .js, file: 'build\.rs', match: '"(?:bunx?|np[mx]|pnpm|yarn)\b', mark: builds_with_node}
 - {uses: rocket, mark: rocket}
 - {source: '.*\.rs', match: 'dotenv\(\)\s*(?:\.(?:expect|unwrap)\(|\?)', mark: needs_dotenv}
 - {if: not .reads_port, source: '.*\.rs', match: '(?:"0\.0\.0\.0(?::|",\s*)|(?:\[0(?:, 0)+\]|\[0; [48]\]|new\(0(?:, 0)+\)|UNSPECIFIED)(?:\.into\(\)|\))?,\s*|"\[::\]:|"::",\s*)(\d{2,5})\b', as: port}

@@ -76,6 +76,12 @@ volumes:
   {{.}}:
 {{end}}
 {{end}}
+{{if and .schema .sql}}
+
+configs:
+  schema:
+    file: {{.schema}}
+{{end}}
 {{if .passwords}}
 
 # The server makes these passwords at the first deployment, and keeps them.

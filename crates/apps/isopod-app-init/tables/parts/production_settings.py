@@ -17,6 +17,8 @@ ALLOWED_HOSTS = os.environ["DJANGO_ALLOWED_HOSTS"].split(",")
 # The proxy terminates TLS, and replaces this header in each request.
 SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = ALLOWED_HOSTS != ["localhost"]
+if ALLOWED_HOSTS == ["localhost"]:
+    SECURE_SSL_REDIRECT = False
 
 database = globals().setdefault("DATABASES", {}).setdefault("default", {})
 if not os.environ.get("DATABASE_URL", "sqlite").startswith("sqlite"):

@@ -3,6 +3,9 @@
 RUN for file in {{join .sqlite_files " "}}; do \
         kept="/data/$(echo "$file" | tr / +)" && mkdir -p "$(dirname "$file")" \
         && if [ -f "$file" ] && [ ! -L "$file" ]; then mv "$file" "$kept"; fi \
+{{if .schema}}
+        && if [ ! -s "$kept" ]; then sqlite3 "$kept" <{{.schema}}; fi \
+{{end}}
         && ln -sf "$kept" "$file" || exit; \
     done
 {{end}}
@@ -14,7 +17,7 @@ RUN touch .env
 # A stored variable overrides these.
 ENV {{join .defaults " "}}
 {{end}}
-ENV PORT={{or .inner_port .port}}
+ENV PORT={{.port_prefix}}{{or .inner_port .port}}
 EXPOSE {{.port}}
 {{if .inner_port}}
 # Delete this relay once the program listens on 0.0.0.0, and send visitors to port {{.inner_port}}.

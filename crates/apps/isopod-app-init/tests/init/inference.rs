@@ -97,7 +97,7 @@ fn the_start_has_what_it_needs_on_the_authors_machine() {
     check(
         &[("package.json", manifest), ("package-lock.json", "{}")],
         "web",
-        &["node:10-slim", "npm ci || npm ci --legacy-peer-deps", "!prune"],
+        &["node:10-slim", "npm ci || npm install --legacy-peer-deps", "!prune"],
     );
     // Such a function often drops its tables first.
     let script = "app = Flask()\nif __name__ == '__main__':\n    init_db()\n    app.run()";

@@ -6,6 +6,7 @@ mod inference;
 mod languages;
 #[cfg(target_os = "linux")]
 mod scripts;
+mod setup;
 mod templates;
 
 use std::collections::BTreeMap;
