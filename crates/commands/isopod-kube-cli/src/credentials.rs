@@ -8,7 +8,7 @@ use anyhow::{Context, Error, Result, ensure};
 use isopod_command::Parsed;
 use isopod_kube_apiserver::{Config, Server, Tls};
 use isopod_kube_join::ca::{Authorities, ClusterCa};
-use isopod_kube_join::{Enrollment, EnrollmentOptions, Member};
+use isopod_kube_join::{Enrollment, EnrollmentOptions, Member, PodNetwork};
 
 use crate::access_flags::{AccessFlags, PROXY_NAME};
 use crate::children::{self, Parent};
@@ -62,7 +62,16 @@ impl Credentials<'_> {
         member: Option<Arc<Member>>,
     ) -> Result<Arc<Enrollment>> {
         let data = self.membership.data;
+        // A server that has joined inherits `vxlan` whether or not anybody chose it.
+        let is_chosen = self.membership.flags.given("flannel-backend")
+            || self.flags.get("flannel-backend").is_some_and(|name| name != "vxlan");
+        let pod_network = if is_chosen {
+            PodNetwork::Chosen
+        } else {
+            PodNetwork::Default { addresses: component::node_ips(self.flags)? }
+        };
         let options = EnrollmentOptions {
+            pod_network,
             directory: data.join("server"),
             member,
             settings: join::settings(self.flags, crate::server::FLAGS)?,

@@ -65,7 +65,9 @@ pub use links::BRIDGE_GROUP;
 pub use mac::{Mac, MacError};
 pub use metadata::{METADATA_ADDRESSES, METADATA_LABEL};
 pub use namespace::{Namespace, Pool};
-pub use options::{BridgeOptions, EGRESS_OPTION, EndpointOptions, MacvlanOptions};
+pub use options::{
+    BridgeOptions, EGRESS_OPTION, EndpointOptions, MacvlanOptions, restricts_access,
+};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
 pub use rehearsal::{cut_off, is_rehearsal, reopen};
 pub use translation::{TranslatedNetwork, Translation};

@@ -12,6 +12,7 @@ use isopod_base::units::parse_bool;
 const MTU: &str = "com.docker.network.driver.mtu";
 /// isopod's own option, which limits a bridge's route out to some TCP addresses.
 pub const EGRESS_OPTION: &str = "io.isopod.network.egress";
+const ICC: &str = "com.docker.network.bridge.enable_icc";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 
 /// Of the driver `bridge`.
@@ -41,10 +42,12 @@ pub struct BridgeOptions {
     pub egress: Option<Vec<SocketAddr>>,
     /// First part of the interfaces' names in containers.
     pub interface_prefix: String,
+    /// The keys that the driver does not know.
+    pub unknown: Vec<String>,
 }
 
 impl BridgeOptions {
-    /// Parses the options. Unknown ones are ignored, as in Docker.
+    /// Parses the options. Unknown ones are accepted, as in Docker.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self> {
         let mut parsed = Self {
             name: None,
@@ -59,11 +62,12 @@ impl BridgeOptions {
             inhibit_ipv4: false,
             egress: None,
             interface_prefix: "eth".into(),
+            unknown: Vec::new(),
         };
         for (key, value) in options {
             match key.as_str() {
                 "com.docker.network.bridge.name" => parsed.name = Some(interface_name(key, value)?),
-                "com.docker.network.bridge.enable_icc" => parsed.icc = switch(key, value)?,
+                ICC => parsed.icc = switch(key, value)?,
                 "com.docker.network.bridge.enable_ip_masquerade" => {
                     parsed.masquerade = switch(key, value)?;
                 }
@@ -94,7 +98,7 @@ impl BridgeOptions {
                 }
                 MTU => parsed.mtu = mtu(key, value)?,
                 INTERFACE_PREFIX => parsed.interface_prefix = interface_prefix(key, value)?,
-                _ => {}
+                _ => parsed.unknown.push(key.clone()),
             }
         }
         Ok(parsed)
@@ -110,13 +114,19 @@ pub struct MacvlanOptions {
     pub mode: MacvlanMode,
     /// First part of the interfaces' names in containers.
     pub interface_prefix: String,
+    /// The keys that the driver does not know.
+    pub unknown: Vec<String>,
 }
 
 impl MacvlanOptions {
-    /// Parses the options. Unknown ones are ignored, as in Docker.
+    /// Parses the options. Unknown ones are accepted, as in Docker.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self> {
-        let mut parsed =
-            Self { parent: None, mode: MacvlanMode::Bridge, interface_prefix: "eth".into() };
+        let mut parsed = Self {
+            parent: None,
+            mode: MacvlanMode::Bridge,
+            interface_prefix: "eth".into(),
+            unknown: Vec::new(),
+        };
         for (key, value) in options {
             match key.as_str() {
                 "parent" => parsed.parent = Some(interface_name(key, value)?),
@@ -130,10 +140,21 @@ impl MacvlanOptions {
                     };
                 }
                 INTERFACE_PREFIX => parsed.interface_prefix = interface_prefix(key, value)?,
-                _ => {}
+                _ => parsed.unknown.push(key.clone()),
             }
         }
         Ok(parsed)
+    }
+}
+
+/// Returns whether an option is meant to restrict access, so that no driver may ignore it.
+#[must_use]
+pub fn restricts_access(key: &str, value: &str) -> bool {
+    match key {
+        "com.docker.network.bridge.firewalld_zone" => !value.is_empty(),
+        ICC => !matches!(switch(key, value), Ok(true)),
+        // This is `egress`, or a misspelling of it.
+        _ => key.starts_with("io.isopod.network."),
     }
 }
 
@@ -287,5 +308,17 @@ mod tests {
             assert!(parse(key, value).is_err(), "{key}={value}");
         }
         assert_eq!(parse("com.example.note", "1").expect("valid"), EndpointOptions::default());
+    }
+
+    #[test]
+    fn a_driver_lists_the_options_that_it_does_not_know() {
+        let options = [(ICC, "false"), (EGRESS_OPTION, "none"), ("mtu", "1450")];
+        let options = BTreeMap::from(options.map(|(key, value)| (key.into(), value.into())));
+        assert_eq!(BridgeOptions::parse(&options).expect("valid").unknown, ["mtu"]);
+
+        let unknown = MacvlanOptions::parse(&options).expect("valid").unknown;
+        let guards = unknown.iter().filter(|key| restricts_access(key, &options[*key]));
+        assert_eq!(Vec::from_iter(guards), [ICC, EGRESS_OPTION]);
+        assert!(!restricts_access(ICC, "true"));
     }
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::ca::{self, Authorities, ClusterCa, Stage};
 use crate::nodes::{self, Claimant};
+use crate::plaintext::PodNetwork;
 use crate::protocol::{
     ClusterInfo, MoveRequest, NewToken, NodeAnswer, NodeGrant, NodeOffer, NodeRequest, Proven,
     Role, ServerGrant, ServerRequest, Settings,
@@ -40,6 +41,8 @@ pub struct EnrollmentOptions {
     pub member: Option<Arc<Member>>,
     /// The flags that joining machines inherit.
     pub settings: Settings,
+    /// The pod network, which decides whether nodes may join by public addresses.
+    pub pod_network: PodNetwork,
     /// The names and addresses in the server's own certificate.
     pub serving_names: Vec<String>,
     /// The lifetime of the nodes' certificates.
@@ -112,7 +115,7 @@ impl Enrollment {
             ("GET", ["join", "generation"]) => self.generation(request),
             ("POST", ["join", "trust", id]) => self.await_other_trust(server, request, id).await,
             ("POST", ["join", "node"]) => self.join_node(server, request).await,
-            ("POST", ["join", "server"]) => self.join_server(server, decode(request)?).await,
+            ("POST", ["join", "server"]) => self.join_server(server, request).await,
             ("POST", ["join", "move"]) => self.move_member(decode(request)?).await,
             ("GET", ["tokens"]) => {
                 let authorities = self.authorities(server).await?;
@@ -186,6 +189,9 @@ impl Enrollment {
             return Err(conflict("this machine runs isopod 0.1; upgrade it to 0.3 first"));
         }
         nodes::check_name(&node.name)?;
+        if claimant == Claimant::Newcomer && !nodes::is_claimed(server.storage(), &node.name) {
+            self.options.pod_network.admit(&node.addresses)?;
+        }
 
         let servers = server.server_urls().borrow().clone();
         let reserved = self.reserved_names(&servers);
@@ -210,17 +216,16 @@ impl Enrollment {
         reserved
     }
 
-    async fn join_server(&self, server: &Server, request: Proven<ServerRequest>) -> Result<Value> {
+    async fn join_server(&self, server: &Server, request: &RouteRequest) -> Result<Value> {
+        let Proven::<ServerRequest> { proof, content: joiner } = decode(request)?;
         let authorities = self.authorities(server).await?;
-        let proof =
-            tokens(server, &authorities).verify(request.proof.as_deref(), Role::Server).await?;
+        let proof = tokens(server, &authorities).verify(proof.as_deref(), Role::Server).await?;
         if authorities.stage() < Stage::Finished {
             let message = "the CA is being rotated; servers can join after: \
                            isopod cluster certificate rotate-ca --finish";
             return Err(ApiError::new(503, "ServiceUnavailable", message));
         }
 
-        let joiner = request.content;
         nodes::check_name(&joiner.name)?;
         self.check_settings(&joiner)?;
         if self.options.member.is_none() && server.is_server_up(&joiner.name) {
@@ -230,6 +235,11 @@ impl Enrollment {
             )));
         }
         if let Some(password) = &joiner.password {
+            let has_chosen = joiner.settings.contains_key("flannel-backend");
+            if !has_chosen && !nodes::is_claimed(server.storage(), &joiner.name) {
+                let address = joiner.peer.map_or(request.peer, |peer| peer.ip());
+                self.options.pod_network.admit(&[address])?;
+            }
             nodes::claim(server.storage(), &joiner.name, password, Claimant::Trusted).await?;
         }
 

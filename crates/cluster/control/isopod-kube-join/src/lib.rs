@@ -16,6 +16,7 @@ mod enrollment;
 mod joiner;
 mod member;
 mod nodes;
+mod plaintext;
 mod protocol;
 pub mod state;
 mod token;
@@ -26,6 +27,7 @@ pub use enrollment::{Enrollment, EnrollmentOptions};
 pub use joiner::wait_for_other_trust;
 pub use joiner::{Cluster, Joiner, wait_for_servers};
 pub use member::{Member, MemberOptions, PeerPort, RaftTiming};
+pub use plaintext::{PodNetwork, is_public};
 pub use protocol::{
     NewToken, NodeCertificates, NodeGrant, NodeRequest, Role, ServerGrant, ServerRequest, Settings,
 };

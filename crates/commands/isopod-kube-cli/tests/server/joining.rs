@@ -257,3 +257,23 @@ fn a_skewed_clock_another_version_and_an_impostor_are_named() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn only_a_new_node_with_a_public_address_needs_a_chosen_backend() -> Result<()> {
+    // The address is only announced. Nothing connects to it.
+    const PUBLIC: [&str; 2] = ["--node-ip", "2a00::1"];
+
+    let cluster = Cluster::start(&["--token", "shared"])?;
+    let flags = [&["--server", &cluster.url, "--token", "shared"][..], &PUBLIC].concat();
+    let mut agent = Machine::agent("a")?;
+    agent.is_refused(&flags, "would use the public address 2a00::1 without encryption")?;
+    agent.join(&cluster.url, "shared")?;
+    agent.stop();
+    fs::remove_file(agent.path("agent/credentials.json"))?;
+    agent.start(agent.command(&flags), "joined the cluster")?;
+
+    let cluster = Cluster::start(&["--token", "shared", "--flannel-backend", "vxlan"])?;
+    let flags = [&["--server", &cluster.url, "--token", "shared"][..], &PUBLIC].concat();
+    let mut agent = Machine::agent("a")?;
+    agent.start(agent.command(&flags), "joined the cluster")
+}

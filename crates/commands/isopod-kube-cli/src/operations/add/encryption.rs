@@ -1,6 +1,7 @@
 //! Keeps pod traffic from crossing the internet in the clear. It does no IO.
 //!
-//! A server's own default is VXLAN, as in k3s, since it cannot know who will join. This command does.
+//! A server's own default is VXLAN, as in k3s, since it cannot know who will join, and it refuses
+//! public addresses. This command knows them in advance.
 
 use std::net::IpAddr;
 
@@ -64,22 +65,6 @@ pub(super) fn needs_setting(hosts: &[Host<'_>], address: IpAddr) -> Result<bool>
     )
 }
 
-/// Reports whether the internet routes an address.
-pub(super) fn is_public(address: IpAddr) -> bool {
-    match address {
-        // Tailscale and carriers use 100.64.0.0/10, and 198.18.0.0/15 is for laboratories.
-        IpAddr::V4(it) => {
-            let is_shared = matches!(it.octets(), [100, 64..128, ..] | [198, 18 | 19, ..]);
-            let is_local = it.is_private() || it.is_loopback() || it.is_link_local();
-            !(is_shared || is_local || it.is_documentation())
-        }
-        IpAddr::V6(it) => match it.segments() {
-            [0x2001, 0xdb8, ..] => false,
-            [first, ..] => first >> 13 == 1,
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,13 +87,5 @@ mod tests {
             let text = outcome.map_or_else(|error| error.to_string(), |it| it.to_string());
             assert!(text.contains(expected), "{answers:?}: {text}");
         }
-    }
-
-    #[test]
-    fn only_the_internets_addresses_are_public() {
-        let all =
-            "10.0.0.1 100.64.0.1 100.128.0.1 172.32.0.1 192.0.2.1 fd00::1 2001:db8::1 2a00::1";
-        let public = all.split(' ').filter(|text| is_public(text.parse().unwrap()));
-        assert_eq!(Vec::from_iter(public), ["100.128.0.1", "172.32.0.1", "2a00::1"]);
     }
 }

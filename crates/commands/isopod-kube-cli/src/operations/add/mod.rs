@@ -318,7 +318,7 @@ async fn choose_backend(machines: &[Machine], addresses: &[Address]) -> Result<(
     let is_open = first.configuration.value("flannel-backend").is_none()
         && machines.iter().any(|machine| machine.role.is_none());
     let public =
-        addresses.iter().filter_map(|it| it.likely_ip).find(|ip| encryption::is_public(*ip));
+        addresses.iter().filter_map(|it| it.likely_ip).find(|ip| isopod_kube_join::is_public(*ip));
     let Some(public) = public.filter(|_| is_open) else { return Ok(()) };
 
     let mut hosts = Vec::new();
