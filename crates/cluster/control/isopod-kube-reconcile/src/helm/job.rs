@@ -20,6 +20,8 @@ use super::{HelmOptions, SYSTEM_NAMESPACE};
 
 const CHART_LABEL: &str = "helmcharts.helm.cattle.io/chart";
 const HOME: &str = "/home/klipper-helm";
+/// Upgrades a failed release again. k3s's default, `reinstall`, uninstalls it, with its claims.
+const DEFAULT_FAILURE_POLICY: &str = "retry";
 const DEFAULT_BACKOFF_LIMIT: i64 = 1000;
 /// A Job's name becomes a label value, which has at most 63 characters.
 const MAX_NAME_LENGTH: usize = 63 - "helm-install-".len();
@@ -187,7 +189,7 @@ pub(super) fn translate(
         ("AUTH_PASS_CREDENTIALS", &auth_pass_credentials.to_string()),
         ("INSECURE_SKIP_TLS_VERIFY", &insecure_skip_tls_verify.to_string()),
         ("PLAIN_HTTP", &plain_http.to_string()),
-        ("FAILURE_POLICY", failure_policy.map_or("reinstall", String::as_str)),
+        ("FAILURE_POLICY", failure_policy.map_or(DEFAULT_FAILURE_POLICY, String::as_str)),
         ("SERVER_SIDE", server_side.map_or("auto", String::as_str)),
         ("FORCE_CONFLICTS", &config.force_conflicts.unwrap_or(*force_conflicts).to_string()),
     ];
@@ -409,5 +411,24 @@ fn container_context() -> SecurityContext {
         capabilities: Some(capabilities.into()),
         read_only_root_filesystem: Some(true),
         ..SecurityContext::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_release_is_uninstalled_only_on_request() {
+        for (given, expected) in [(None, "retry"), (Some("reinstall"), "reinstall")] {
+            let mut chart = HelmChart::default();
+            chart.spec.chart = "web".into();
+            chart.spec.failure_policy = given.map(String::from);
+
+            let options = HelmOptions::default();
+            let run = translate(&chart, &ConfigSpec::default(), Action::Install, &options).unwrap();
+            let variables = &run.job.spec.template.spec.containers[0].env;
+            assert!(variables.contains(&variable("FAILURE_POLICY", expected)), "{given:?}");
+        }
     }
 }

@@ -54,7 +54,8 @@ pub struct HelmOptions {
 impl Default for HelmOptions {
     fn default() -> Self {
         Self {
-            job_image: "rancher/klipper-helm:v0.13.3-build20260727".into(),
+            // Earlier images report a failed `retry` as a success.
+            job_image: "rancher/klipper-helm:v0.14.2-build20261207".into(),
             server_host: "127.0.0.1".into(),
             server_port: 6443,
             proxy_variables: Vec::new(),
