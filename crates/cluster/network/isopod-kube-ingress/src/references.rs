@@ -27,6 +27,11 @@ pub trait Cluster {
         false
     }
 
+    /// Returns the global setting of ingress-nginx that keeps its Ingresses closed, in words.
+    fn nginx_guard(&self) -> Option<String> {
+        None
+    }
+
     /// Returns Traefik's `Middleware` objects.
     fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
         Vec::new()

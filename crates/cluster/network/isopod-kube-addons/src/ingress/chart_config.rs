@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::HTTPS_PORT;
+use super::nginx_config::NginxGuard;
 
 /// The most paths that an Event names.
 const REPORTED_MAX: usize = 20;
@@ -79,6 +80,9 @@ pub(super) struct Settings {
     logs_requests: bool,
     /// Whether ingress-nginx's Ingresses are served too. The authorizer of nodes reads this as well.
     pub(super) serves_nginx: bool,
+    /// The guard in ingress-nginx's ConfigMap that closes those Ingresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) nginx_guard: Option<NginxGuard>,
     /// The peers whose `X-Forwarded-*` headers are believed.
     trusted_proxies: Vec<Subnet>,
     /// The peers that may name the client with the PROXY protocol.

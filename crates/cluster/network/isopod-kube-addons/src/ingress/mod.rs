@@ -3,6 +3,7 @@
 
 mod chart_config;
 mod gateways;
+mod nginx_config;
 mod placement;
 mod ports;
 mod reports;

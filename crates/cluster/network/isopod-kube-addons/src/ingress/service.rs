@@ -12,13 +12,14 @@ use isopod_kube_auth::INGRESS_SETTINGS_ANNOTATION;
 use isopod_kube_client::{Client, Key, Patch, Query, Resource, TypedInformer, WorkQueue};
 use isopod_kube_network::NodeView;
 use isopod_kube_types::core::{
-    LoadBalancerIngress, NodeAddressType, Protocol, Service, ServiceType,
+    ConfigMap, LoadBalancerIngress, NodeAddressType, Protocol, Service, ServiceType,
 };
 use isopod_kube_types::discovery::{Endpoint, EndpointHints, EndpointSlice, ForNode};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Kind, Meta, merge_patch};
 
 use super::chart_config::{HelmChartConfig, Settings};
+use super::nginx_config::{self, NginxGuard};
 use super::placement::{on_proxy_node_change, proxy_nodes};
 use super::{HTTP_PORT, HTTPS_PORT};
 use crate::builtin::{self, MANAGED_BY, MANAGER, service_port, slice_port};
@@ -71,7 +72,11 @@ pub(crate) async fn publish_service(context: Arc<Context>) -> Result<()> {
     on_service_change(&context, &queue);
     context.services_synced().await;
 
-    let _settings = Task::spawn(publish_settings(Arc::clone(&context), client.clone()));
+    // The ConfigMap may be in any namespace, and only this client may read them all.
+    let query = Query { labels: nginx_config::SELECTOR.into(), ..Query::default() };
+    let nginx_maps =
+        TypedInformer::start(&server.manifests_client, &Resource::CONFIG_MAPS, query, decode);
+    let _settings = Task::spawn(publish_settings(Arc::clone(&context), client.clone(), nginx_maps));
     loop {
         queue.next().await;
         settle(&queue, &(), "write the Service traefik", reconcile(&context, client).await);
@@ -175,8 +180,13 @@ fn entries(node: &NodeView) -> Vec<LoadBalancerIngress> {
     addresses.iter().map(entry).collect()
 }
 
-/// Follows the HelmChartConfig, reports what has no effect, and puts the rest on the Service.
-async fn publish_settings(context: Arc<Context>, client: Client) {
+/// Follows the HelmChartConfig, reports what has no effect, and puts the rest on the Service,
+/// together with any guard in ingress-nginx's ConfigMaps.
+async fn publish_settings(
+    context: Arc<Context>,
+    client: Client,
+    nginx_maps: TypedInformer<ConfigMap>,
+) {
     // A watch would log a warning for as long as the kind is not defined.
     let query = Query::named(&key());
     let mut backoff = Backoff::without_jitter(DEFINITION_POLL[0], DEFINITION_POLL[1]);
@@ -189,7 +199,10 @@ async fn publish_settings(context: Arc<Context>, client: Client) {
     let on_config = queue.clone();
     configs.on_change(move |_| on_config.add(()));
     on_service_change(&context, &queue);
+    let on_nginx_map = queue.clone();
+    nginx_maps.on_change(move |_| on_nginx_map.add(()));
     configs.synced().await;
+    nginx_maps.synced().await;
 
     let mut reported = None;
     loop {
@@ -210,10 +223,12 @@ async fn publish_settings(context: Arc<Context>, client: Client) {
         reported = config;
 
         // Values that cannot be read leave the last good settings in force.
-        let result = match reading {
-            Ok(reading) => annotate(&context, &client, &reading.unwrap_or_default().settings).await,
-            Err(_) => Ok(()),
-        };
+        let mut published = settings(&context);
+        let guard = NginxGuard::find(&nginx_maps.list(), published.nginx_guard.take());
+        let mut settings = reading.map_or(published, |it| it.unwrap_or_default().settings);
+        settings.nginx_guard = guard.filter(|_| settings.serves_nginx);
+
+        let result = annotate(&context, &client, &settings).await;
         settle(&queue, &(), "publish the settings of the HelmChartConfig traefik", result);
     }
 }

@@ -217,6 +217,10 @@ impl Cluster for View<'_> {
         controller_of(&self.sources.context, ingress) == Controller::Nginx
     }
 
+    fn nginx_guard(&self) -> Option<String> {
+        super::service::settings(&self.sources.context).nginx_guard.map(|guard| guard.to_string())
+    }
+
     fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         let informers = &self.sources.context.informers;
         Some((informers.services().get(key)?, slices_of(informers.slices(), key)))

@@ -230,6 +230,14 @@ fn resource(kind: &str) -> Resource {
         "Middleware" => {
             return Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
         }
+        "HelmChartConfig" => {
+            return Resource::fixed(
+                "helm.cattle.io/v1",
+                "HelmChartConfig",
+                "helmchartconfigs",
+                true,
+            );
+        }
         "Gateway" => return Resource::fixed(GATEWAY_API, "Gateway", "gateways", true),
         "HTTPRoute" => return Resource::fixed(GATEWAY_API, "HTTPRoute", "httproutes", true),
         _ => {}

@@ -294,3 +294,41 @@ fn middlewares_and_the_nodes_label_take_effect() {
         eventually("an empty status", true, || status().is_null());
     });
 }
+
+#[test]
+fn a_guard_in_ingress_nginxs_config_map_closes_only_its_ingresses() {
+    on_node(|node| {
+        let _pod = web_pod(2);
+        node.service("a", "type: ClusterIP");
+        node.set_endpoints("a", &["10.42.0.2"]);
+        let rules = |host| format!("rules: [{}]", rule(host, &[("Prefix", "/", "a")]));
+        ingress(node, "name: own", &rules("own.test"));
+        let class = "annotations: {kubernetes.io/ingress.class: nginx}";
+        ingress(node, &format!("name: old, {class}"), &rules("old.test"));
+        let configure = |data: &str| {
+            let metadata = "name: controller, labels: {app.kubernetes.io/name: ingress-nginx}";
+            node.apply(&format!("{{kind: ConfigMap, metadata: {{{metadata}}}, data: {{{data}}}}}"));
+        };
+        let is_served = |host| curl(node, host).contains("pod 2");
+
+        configure("whitelist-source-range: 10.0.0.0/8");
+        node.apply(
+            "{kind: CustomResourceDefinition, metadata: {name: helmchartconfigs.helm.cattle.io},
+            spec: {group: helm.cattle.io, scope: Namespaced, names: {kind: HelmChartConfig, plural: helmchartconfigs},
+            versions: [{name: v1, served: true, storage: true,
+            schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}",
+        );
+        let configs = "/apis/helm.cattle.io/v1/helmchartconfigs";
+        eventually("the definition", true, || node.read(configs).is_object());
+        node.apply(
+            "{kind: HelmChartConfig, metadata: {name: traefik, namespace: kube-system},
+            spec: {values: {providers: {kubernetesIngressNGINX: {enabled: true}}}}}",
+        );
+        node.expect_event("whitelist-source-range in ingress-nginx's ConfigMap default/controller");
+        eventually("the other Ingress", true, || is_served("own.test"));
+        assert!(!is_served("old.test"));
+
+        configure("use-gzip: 'true'");
+        eventually("the Ingress without the guard", true, || is_served("old.test"));
+    });
+}

@@ -59,6 +59,12 @@ pub(crate) enum Fault {
          annotation, or start with --disable traefik and install a controller that does"
     )]
     Unsupported(String),
+    #[error(
+        "the built-in controller does not support {0}, which may restrict access. Move it into \
+         annotations, and remove the key. If the ConfigMap is gone, turn \
+         providers.kubernetesIngressNGINX off and on instead"
+    )]
+    NginxGuard(String),
     #[error("{0}: {1}")]
     Invalid(String, SettingError),
     #[error(transparent)]
@@ -96,6 +102,7 @@ impl Fault {
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Unsupported(_) => "UnsupportedAnnotation",
+            Self::NginxGuard(_) => "UnsupportedConfigMap",
             Self::Invalid(..) => "InvalidAnnotation",
             Self::Middleware(_) => "InvalidMiddleware",
         }

@@ -121,6 +121,10 @@ pub(super) fn read(
 ) -> Result<(), Fault> {
     let has_tls = !ingress.spec.tls.is_empty() || settings.options.has_automatic_tls;
     let is_for_nginx = cluster.is_for_nginx(ingress);
+    if is_for_nginx && let Some(guard) = cluster.nginx_guard() {
+        return Err(Fault::NginxGuard(guard));
+    }
+
     let ssl_redirect = annotations.take(NGINX, "ssl-redirect", switch)?;
     let redirects = ssl_redirect == Some(true) && has_tls;
     if annotations.take(NGINX, "force-ssl-redirect", switch)? == Some(true) || redirects {
