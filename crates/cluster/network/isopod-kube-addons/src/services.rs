@@ -28,6 +28,8 @@ const PURGE_ATTEMPTS: usize = 3;
 enum Job {
     /// Services or the node changed.
     Update,
+    /// The addresses of any node changed.
+    Nodes,
     /// The host's ruleset changed.
     Verify,
 }
@@ -72,11 +74,18 @@ pub(crate) async fn run(context: Arc<Context>, dns_slices: Vec<Arc<EndpointSlice
     });
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(Job::Update));
+    let on_nodes = queue.clone();
+    context.informers.nodes().on_change(move |change| {
+        if change.differs(Node::of) {
+            on_nodes.add(Job::Nodes);
+        }
+    });
     let on_ruleset = queue.clone();
     let _watch = Task::spawn(watch_ruleset(move || on_ruleset.add(Job::Verify)));
 
     // The rules of the previous process stay in force until the whole state is known.
     context.services_synced().await;
+    context.informers.nodes().synced().await;
     queue.add(Job::Verify);
 
     let mut proxy = Proxy {
@@ -111,6 +120,12 @@ fn report_ignored_fields(context: &Context) {
 impl Proxy {
     fn reconcile(&mut self, job: Job, changed: BTreeSet<Key>) -> Result<()> {
         self.plan(changed);
+        // A new process may begin with any job, and its table is unknown then.
+        if job == Job::Nodes || self.table.is_unknown() {
+            let nodes = self.context.informers.nodes().list();
+            let nodes = nodes.iter().map(|node| Node::of(node)).chain([self.node.clone()]);
+            self.planner.set_cluster_sources(&self.context.options.cluster_cidrs, nodes);
+        }
         if job == Job::Verify {
             self.table.verify();
         }

@@ -145,6 +145,20 @@ fn outside_clients_keep_their_address() {
         );
         node.outside.expect("192.0.2.1:8000", &["dropped"]);
         node.outside.expect("10.42.0.1:8000", &["dropped"]);
+        node.outside.expect("192.0.2.1:30080", &["dropped"]);
+        let health_from_outside = "curl -sf -m 60 --noproxy '*' 192.0.2.1:30999/healthz";
+        node.outside.shell(health_from_outside);
+        node.set_endpoints("web", &["10.42.0.2"]);
+        client.expect("192.0.2.1:30080", &["2 from 10.42.0.9"]);
+        NODE.expect("127.0.0.1:30080", &["2 from 10.42.0.1"]);
+        NODE.expect("192.0.2.1:30080", &["2 from 192.0.2.1"]);
+        node.apply(
+            "{kind: Node, metadata: {name: other},
+            status: {addresses: [{type: InternalIP, address: 192.0.2.9}]}}",
+        );
+        node.outside.expect("192.0.2.1:30080", &["2 from 192.0.2.9"]);
+        node.delete("Node", "other");
+        node.outside.expect("192.0.2.1:30080", &["dropped"]);
         node.service(
             "web",
             &format!("{spec}, {local}, loadBalancerSourceRanges: [203.0.113.0/24, 192.0.2.8/30]"),

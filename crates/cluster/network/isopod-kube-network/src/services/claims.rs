@@ -66,6 +66,8 @@ pub struct Route {
     pub affinity_seconds: Option<u64>,
     /// The only clients that may connect.
     pub source_ranges: Option<Vec<Subnet>>,
+    /// Whether the cluster's pods and nodes may connect from outside those ranges.
+    pub admits_cluster: bool,
 }
 
 /// A Service's claim on a frontend.
@@ -191,9 +193,21 @@ impl Routing<'_> {
             claims.push(Claim { frontend, rank, route: Arc::clone(route) });
         };
 
+        // A range that cannot be read admits nobody.
+        let source_ranges = load_balancer_source_ranges(service).map(|it| parse_valid(&it));
+        let restricted = |admits_cluster| {
+            let Some(ranges) = source_ranges.clone() else { return Arc::clone(&external) };
+            Arc::new(Route {
+                source_ranges: Some(ranges),
+                admits_cluster,
+                ..Route::clone(&external)
+            })
+        };
+
         claim(cluster_ip, number, ALLOCATED, &internal);
         if let Some(node_port) = valid_port(*node_port) {
-            claim(unspecified(v6), node_port, ALLOCATED, &external);
+            // kube-proxy leaves the node port open, which makes it a way around the ranges.
+            claim(unspecified(v6), node_port, ALLOCATED, &restricted(true));
         }
 
         let age = service.created().seconds();
@@ -202,9 +216,7 @@ impl Routing<'_> {
             claim(address, number, age, &external);
         }
         for address in balancer_addresses(service).filter(is_usable) {
-            // A range that cannot be read admits nobody.
-            let source_ranges = load_balancer_source_ranges(service).map(|it| parse_valid(&it));
-            let route = Arc::new(Route { source_ranges, ..Route::clone(&external) });
+            let route = restricted(false);
             claim(address, number, age, &route);
             // The built-in load balancer opens the port on every address, localhost too.
             if self.node.addresses.contains(&address) {

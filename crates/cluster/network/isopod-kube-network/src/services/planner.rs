@@ -45,9 +45,28 @@ pub struct Planner {
     features: BTreeMap<Feature, usize>,
     /// The number of routes that have each local endpoint.
     local_addresses: HashMap<IpAddr, usize>,
+    /// The cluster's own addresses, which a node port admits despite its source ranges.
+    cluster_sources: Vec<Subnet>,
 }
 
 impl Planner {
+    /// Replaces the addresses from which the cluster's pods and nodes connect.
+    pub fn set_cluster_sources(
+        &mut self,
+        cluster_cidrs: &[Subnet],
+        nodes: impl Iterator<Item = Node>,
+    ) {
+        let mut sources = BTreeSet::from_iter(cluster_cidrs.iter().copied());
+        sources.extend(Subnet::new([127, 0, 0, 0].into(), 8));
+        for Node { addresses, pod_cidrs, .. } in nodes {
+            let host = |it: IpAddr| Subnet::new(it, if it.is_ipv6() { 128 } else { 32 });
+            let is_covered = |own: &Subnet| cluster_cidrs.iter().any(|all| all.covers(own));
+            sources.extend(addresses.into_iter().filter_map(host));
+            sources.extend(pod_cidrs.into_iter().filter(|own| !is_covered(own)));
+        }
+        self.cluster_sources = sources.into_iter().collect();
+    }
+
     /// Replaces the claims of a Service. A deleted Service has none.
     pub fn set(&mut self, service: Key, claims: Vec<Claim>) {
         for frontend in self.frontends.remove(&service).unwrap_or_default() {
@@ -155,7 +174,12 @@ impl Planner {
 
     /// Returns the sets and chains that the last update needs.
     pub fn layout(&self, node: &Node, service_cidrs: &[Subnet]) -> Layout {
-        rules::layout(&self.features.keys().collect::<Vec<_>>(), node, service_cidrs)
+        rules::layout(
+            &self.features.keys().collect::<Vec<_>>(),
+            node,
+            service_cidrs,
+            &self.cluster_sources,
+        )
     }
 
     /// Returns whether a frontend sends connections to an endpoint.

@@ -41,7 +41,7 @@ pub(super) enum Feature {
     /// Session affinity with this timeout.
     Affinity { kind: Kind, seconds: u64 },
     /// A frontend that only these clients may use.
-    SourceRanges(Frontend, Vec<Subnet>),
+    SourceRanges { frontend: Frontend, ranges: Vec<Subnet>, admits_cluster: bool },
 }
 
 impl Kind {
@@ -141,7 +141,11 @@ pub(super) fn features(frontend: Frontend, route: &Route) -> Vec<Feature> {
         },
     );
     let affinity = route.affinity_seconds.map(|seconds| Feature::Affinity { kind, seconds });
-    let ranges = route.source_ranges.clone().map(|ranges| Feature::SourceRanges(frontend, ranges));
+    let ranges = route.source_ranges.clone().map(|ranges| Feature::SourceRanges {
+        frontend,
+        ranges,
+        admits_cluster: route.admits_cluster,
+    });
     choices.chain(affinity).chain(ranges).collect()
 }
 
@@ -149,11 +153,16 @@ pub(super) fn hairpin_set(v6: bool) -> String {
     format!("hairpin{}", suffix(v6))
 }
 
-pub(super) fn layout(features: &[&Feature], node: &Node, service_cidrs: &[Subnet]) -> Layout {
+pub(super) fn layout(
+    features: &[&Feature],
+    node: &Node,
+    service_cidrs: &[Subnet],
+    cluster_sources: &[Subnet],
+) -> Layout {
     let mut layout = Layout::default();
     layout.hook("nat-prerouting", "nat", Hook::Prerouting, DNAT_PRIORITY);
     layout.hook("nat-output", "nat", Hook::Output, DNAT_PRIORITY);
-    add_source_ranges(&mut layout, features);
+    add_source_ranges(&mut layout, features, cluster_sources);
     for kind in Kind::all() {
         add_affinity(&mut layout, kind, features);
         for is_external in [true, false] {
@@ -165,15 +174,26 @@ pub(super) fn layout(features: &[&Feature], node: &Node, service_cidrs: &[Subnet
     layout
 }
 
-fn add_source_ranges(layout: &mut Layout, features: &[&Feature]) {
+fn add_source_ranges(layout: &mut Layout, features: &[&Feature], cluster_sources: &[Subnet]) {
     const CHAIN: &str = "source-ranges";
+    const CLUSTER_ONLY: &str = "cluster-only";
     let mut restricted = Vec::from_iter(features.iter().filter_map(|feature| match feature {
-        Feature::SourceRanges(frontend, ranges) => Some((Kind::of(*frontend), frontend, ranges)),
+        Feature::SourceRanges { frontend, ranges, admits_cluster } => {
+            Some((Kind::of(*frontend), frontend, ranges, *admits_cluster))
+        }
         _ => None,
     }));
     restricted.sort_unstable();
+
     layout.chain(CHAIN);
-    for (kind, frontend, ranges) in restricted {
+    if restricted.iter().any(|&(.., admits_cluster)| admits_cluster) {
+        for &source in cluster_sources {
+            let rule = Rule::new().family(source.is_v6()).in_subnet(Source, source);
+            layout.add_rule(CLUSTER_ONLY, rule.return_to_caller());
+        }
+        layout.add_rule(CLUSTER_ONLY, Rule::new().drop());
+    }
+    for (kind, frontend, ranges, admits_cluster) in restricted {
         let mut rule = kind.candidates().protocol(frontend.protocol).port(frontend.port);
         if !kind.on_node {
             let address = octets(frontend.address);
@@ -182,7 +202,7 @@ fn add_source_ranges(layout: &mut Layout, features: &[&Feature]) {
         for &range in ranges.iter().filter(|range| range.is_v6() == kind.v6) {
             layout.add_rule(CHAIN, rule.clone().in_subnet(Source, range).return_to_caller());
         }
-        layout.add_rule(CHAIN, rule.drop());
+        layout.add_rule(CHAIN, if admits_cluster { rule.goto(CLUSTER_ONLY) } else { rule.drop() });
     }
     for chain in ["nat-prerouting", "nat-output"] {
         layout.add_rule(chain, Rule::new().jump(CHAIN));
