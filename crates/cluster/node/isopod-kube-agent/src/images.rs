@@ -13,6 +13,7 @@ use std::time::Duration;
 use isopod_base::units::go_duration;
 use isopod_cri::{Request, Status, v1};
 use isopod_kube_pods::{ContainerSpec, Pod, Reason, backoff};
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::PullPolicy;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -22,10 +23,11 @@ use self::credentials::Login;
 use self::error::Error;
 use self::intents::Intents;
 use self::markers::Markers;
-use self::reference::{is_local, repository, split, with_default_tag};
+use self::reference::{has_hub_owner, is_local, repository, split, with_default_tag};
 use self::sharing::{Outcome, Sharing, Stage};
 use crate::agent::Agent;
 use crate::config::annotations;
+use crate::log_archive::WORKLOAD_LABEL;
 use crate::runtime::{CallError, Runtime, call};
 use crate::worker::Worker;
 use crate::{Options, describe};
@@ -187,6 +189,15 @@ impl Search<'_> {
         repository(self.text).starts_with("docker.io/")
     }
 
+    /// Returns whether the pod may mean Docker Hub's image as well as a node's build of that name.
+    /// The build would hide every later push, and a pull could bring a stranger's image. `isopod up`
+    /// has chosen its pods' images already.
+    fn is_ambiguous(&self) -> bool {
+        self.policy == PullPolicy::Always
+            && has_hub_owner(self.text)
+            && self.pod.label(WORKLOAD_LABEL).is_none()
+    }
+
     /// Asks the other nodes before any pull. Returns whether this node now has a current copy of
     /// another node's build, which takes the place of the registry's image.
     async fn ask_nodes_first(&self) -> Result<bool, Error> {
@@ -268,6 +279,11 @@ impl Search<'_> {
             || (self.is_on_docker_hub() && self.was_built_here().await);
         if !satisfies_policy {
             return Ok(None);
+        }
+        if self.is_ambiguous() && !self.has_run(&image) {
+            let message = Error::Ambiguous(self.text.to_owned()).to_string();
+            self.worker.warning(self.container, "Failed", &message);
+            return Err(Reason::new("ErrImagePull", message));
         }
         if markers.is_private(&image.id)
             && !self.has_run(&image)

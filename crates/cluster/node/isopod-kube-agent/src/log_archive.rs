@@ -21,7 +21,7 @@ const DIRECTORY: &str = "log-archive-v2";
 const EARLIER_DIRECTORY: &str = "log-archive-v1";
 /// The end of a log that is sure to be stored. By default a file is smaller.
 const TEXT_BYTES_MAX: usize = 24 << 20;
-const WORKLOAD_LABEL: &str = "isopod.io/workload";
+pub(crate) const WORKLOAD_LABEL: &str = "isopod.io/workload";
 
 /// Returns the project of a pod that is one of its services, and the name of that service's objects.
 pub(crate) fn owner_of(pod: &Pod) -> Option<(&str, &str)> {

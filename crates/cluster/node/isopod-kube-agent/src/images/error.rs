@@ -14,6 +14,12 @@ pub(super) enum Error {
     PullRemoved,
     #[error("the image is private; name it as its registry does")]
     Private,
+    #[error(
+        "{0} was built, tagged or loaded on a node, but imagePullPolicy: Always asks for Docker \
+         Hub's image. To run the node's, set imagePullPolicy: IfNotPresent. To run Docker Hub's, \
+         run this on that node: isopod pull {0}"
+    )]
+    Ambiguous(String),
     #[error(transparent)]
     Marker(#[from] std::io::Error),
 

@@ -35,6 +35,11 @@ pub(super) fn repository(reference: &str) -> String {
     format!("{host}/{library}{path}")
 }
 
+/// Returns whether a reference names an account on Docker Hub, as `acme/web` does and `web` does not.
+pub(super) fn has_hub_owner(reference: &str) -> bool {
+    repository(reference).strip_prefix("docker.io/").is_some_and(|it| !it.starts_with("library/"))
+}
+
 /// Returns a reference with its registry and its tag, and without its digest.
 pub(super) fn full_name(reference: &str) -> String {
     let (_, suffix) = split(reference);
@@ -93,5 +98,12 @@ mod tests {
             };
             assert_eq!(is_local(&image, reference), expected, "{reference}");
         }
+    }
+
+    #[test]
+    fn only_an_account_on_docker_hub_is_an_owner() {
+        let all = "web acme/web:1 index.docker.io/acme/web library/web localhost/web r.test/a/web";
+        let owned = Vec::from_iter(all.split(' ').filter(|name| has_hub_owner(name)));
+        assert_eq!(owned, ["acme/web:1", "index.docker.io/acme/web"]);
     }
 }
