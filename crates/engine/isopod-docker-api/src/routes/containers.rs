@@ -8,6 +8,7 @@ use crate::error::{ApiError, ApiResult};
 use crate::query::Query;
 use crate::version::ApiVersion;
 use http::StatusCode;
+use isopod_app::FORWARD_LABEL;
 use isopod_base::times::Timestamp;
 use isopod_compose::jobs::SCHEDULE_LABEL;
 use isopod_docker_types as wire;
@@ -267,8 +268,9 @@ pub(crate) async fn changes(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     // A scheduled container is in use between its runs, and keeps its network, volumes and image.
-    let pruned =
-        call.api.engine.containers.prune_containers(&filters, Some(SCHEDULE_LABEL)).await?;
+    // The forwarder of a service that has moved never runs, but the proxy serves its labels.
+    let spared = [SCHEDULE_LABEL, FORWARD_LABEL];
+    let pruned = call.api.engine.containers.prune_containers(&filters, &spared).await?;
     Reply::ok(&wire::ContainersPruneReport {
         containers_deleted: pruned.removed,
         space_reclaimed: pruned.reclaimed_bytes,

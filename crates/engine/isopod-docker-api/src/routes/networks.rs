@@ -39,7 +39,11 @@ pub(crate) async fn create(mut call: Call) -> ApiResult<Reply> {
         scope.confine_network(&mut request)?;
     }
     let made = call.api.engine.networks.create_network(request).await?;
-    let response = wire::NetworkCreateResponse { id: made.id, warning: String::new() };
+    let warning = match &made.ignored_options()?[..] {
+        [] => String::new(),
+        keys => format!("these options have no effect: {}", keys.join(", ")),
+    };
+    let response = wire::NetworkCreateResponse { id: made.id, warning };
     Reply::json(StatusCode::CREATED, &response)
 }
 

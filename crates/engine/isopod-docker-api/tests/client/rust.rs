@@ -92,6 +92,27 @@ fn the_life_of_a_container() {
 }
 
 #[test]
+fn a_prune_spares_the_forwarder_of_a_service_that_has_moved() {
+    scenario(async |docker| {
+        let config = json!({"Labels": {isopod_app::FORWARD_LABEL: "192.0.2.1"}});
+        let id = start(&docker, "true", config).await?;
+        all(docker.wait_container(&id, None)).await?;
+        docker.prune_containers(None).await?;
+        docker.inspect_container(&id, None).await.map(drop)
+    });
+}
+
+#[test]
+fn an_unknown_network_option_gives_a_warning() {
+    scenario(async |docker| {
+        let request = json!({"Name": "office", "Options": {"mtu": "1450"}});
+        let created = docker.create_network(typed(request)).await?;
+        assert_eq!(created.warning, "these options have no effect: mtu");
+        Ok(())
+    });
+}
+
+#[test]
 fn streams() {
     scenario(async |docker| {
         let id = start(&docker, "read word; echo $word $word", json!({"OpenStdin": true})).await?;

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ContainerService {
-    /// Removes containers that do not run, by the filters `label label! until`. Those with
-    /// `spared_label` stay, whatever the filters are.
+    /// Removes containers that do not run, by the filters `label label! until`. Those with one
+    /// of `spared_labels` stay, whatever the filters are.
     pub async fn prune_containers(
         self: &Arc<Self>,
         filters: &Filters,
-        spared_label: Option<&str>,
+        spared_labels: &[&str],
     ) -> Result<Pruned> {
         check_filters(filters, &["label", "label!", "until"])?;
         let until = crate::times::until(filters)?;
@@ -28,7 +28,7 @@ impl ContainerService {
             let old =
                 until.is_none_or(|until| record.created.unwrap_or_else(Timestamp::now) < until);
             let is_spared =
-                spared_label.is_some_and(|label| record.config.labels.contains_key(label));
+                spared_labels.iter().any(|label| record.config.labels.contains_key(*label));
             if !dead || !old || is_spared || !labels_match(&record.config.labels, filters) {
                 continue;
             }

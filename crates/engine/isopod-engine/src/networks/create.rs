@@ -10,7 +10,7 @@ use crate::{
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, lock};
 use isopod_journal::Batch;
-use isopod_network::{BridgeOptions, HostNetwork, MacvlanOptions, Subnet, pools};
+use isopod_network::{BridgeOptions, HostNetwork, MacvlanOptions, Subnet, pools, restricts_access};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -188,6 +188,7 @@ impl NetworkService {
         if !network.ipv4 && !network.ipv6 {
             return Err(Error::invalid("IPv4 or IPv6 must be enabled"));
         }
+        check_guards(&network)?;
         self.check_driver(&network)?;
         network.subnets = self.plan_subnets(&network, &request.subnets)?;
         check_gateways(&network)?;
@@ -392,6 +393,31 @@ fn complete_subnet(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSub
     Ok(NetworkSubnet { subnet, range, gateway, auxiliary })
 }
 
+impl Network {
+    /// Returns the keys of the options that its driver stores without applying them.
+    pub fn ignored_options(&self) -> Result<Vec<String>> {
+        let mut keys = match self.driver {
+            NetworkDriver::Bridge => BridgeOptions::parse(&self.options)?.unknown,
+            NetworkDriver::Macvlan => MacvlanOptions::parse(&self.options)?.unknown,
+            _ => Vec::new(),
+        };
+        keys.retain(|key| key != detached::OPTION);
+        Ok(keys)
+    }
+}
+
+/// Refuses an option that would restrict access, if the driver does not apply it.
+fn check_guards(network: &Network) -> Result<()> {
+    let ignored = network.ignored_options()?;
+    match ignored.iter().find(|key| restricts_access(key, &network.options[*key])) {
+        Some(key) => Err(Error::invalid(format_args!(
+            "the {} driver does not support the option {key}, which would restrict access: remove it",
+            network.driver.as_str()
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Refuses a routed bridge network in which an auxiliary address has taken the gateway's place.
 fn check_gateways(network: &Network) -> Result<()> {
     let needs_gateway = network.has_host_bridge() && !network.internal;
@@ -591,6 +617,21 @@ mod tests {
             let subnets = vec![complete_subnet(subnet, &request).expect("addresses in the subnet")];
             let network = Network { driver, subnets, ..Network::default() };
             assert_eq!(check_gateways(&network).is_ok(), is_valid, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn an_ignored_option_is_refused_only_if_it_restricts_access() {
+        for (driver, key, is_valid) in [
+            (NetworkDriver::Bridge, "mtu", true),
+            (NetworkDriver::Bridge, "io.isopod.network.egress", true),
+            (NetworkDriver::Bridge, "io.isopod.network.egres", false),
+            (NetworkDriver::Bridge, "com.docker.network.bridge.firewalld_zone", false),
+            (NetworkDriver::Macvlan, "io.isopod.network.egress", false),
+        ] {
+            let options = BTreeMap::from([(key.to_owned(), "none".to_owned())]);
+            let network = Network { driver, options, ..Network::default() };
+            assert_eq!(check_guards(&network).is_ok(), is_valid, "{key}");
         }
     }
 }

@@ -49,7 +49,7 @@ async fn a_prune_keeps_a_task_until_its_sandbox_is_stopped() {
     isopod_testkit::Limited::seconds(120).until("the exit", has_exited).unwrap();
 
     let all = Filters::default();
-    assert!(engine.containers.prune_containers(&all, None).await.unwrap().removed.is_empty());
+    assert!(engine.containers.prune_containers(&all, &[]).await.unwrap().removed.is_empty());
     sandboxes.are_stopped.store(true, Ordering::SeqCst);
-    assert_eq!(engine.containers.prune_containers(&all, None).await.unwrap().removed, [id]);
+    assert_eq!(engine.containers.prune_containers(&all, &[]).await.unwrap().removed, [id]);
 }
