@@ -46,6 +46,8 @@ pub struct Health {
     pub upgrades: Overview,
     /// The faults.
     pub problems: Vec<Problem>,
+    /// The failure of a snapshot's upload, if the caller has asked for it.
+    pub upload_failure: Option<String>,
 }
 
 impl Health {
@@ -72,7 +74,12 @@ impl Health {
             }
             Err(error) => problems.push(Problem::Volumes(isopod_base::chain(&error).to_string())),
         }
-        Ok(Self { members, nodes, upgrades, problems })
+        Ok(Self { members, nodes, upgrades, problems, upload_failure: None })
+    }
+
+    /// Returns all faults as sentences.
+    pub fn messages(&self) -> Vec<String> {
+        self.problems.iter().map(ToString::to_string).chain(self.upload_failure.clone()).collect()
     }
 
     /// Returns the command that repairs each machine that is down.
@@ -131,9 +138,10 @@ impl Health {
                 "error": upgrade.error,
             })
         });
+        let problems = self.messages();
         json!({
-            "healthy": self.problems.is_empty(),
-            "problems": Vec::from_iter(self.problems.iter().map(ToString::to_string)),
+            "healthy": problems.is_empty(),
+            "problems": problems,
             "advice": self.advice(),
             "servers": self.members.servers,
             "nodes": self.nodes,

@@ -83,8 +83,13 @@ pub(crate) fn serve(
     let snapshots =
         Arc::new(Snapshots::new(directory, own.clone(), name.clone(), ALL_SHARED_FILES));
     let s3 = s3_flags::of_server(flags)?;
-    let uploader =
-        s3.map(|source| Arc::new(Uploader { source, snapshots: Arc::clone(&snapshots) }));
+    let uploader = s3.map(|source| {
+        Arc::new(Uploader {
+            source,
+            snapshots: Arc::clone(&snapshots),
+            failure: Default::default(),
+        })
+    });
 
     // An external datastore has backups of its own, as with k3s.
     if store.is_some() && !flags.on("etcd-disable-snapshots") {

@@ -8,6 +8,7 @@ use isopod_command::output::{align, print_json, sanitize, stdout, wants_json};
 use isopod_command::{Operands, Parsed, boolean};
 use isopod_kube_operations::health::Health;
 use isopod_kube_operations::routes::PREFIX;
+use isopod_kube_operations::snapshot::s3;
 use isopod_kube_operations::status::{Members, Node};
 use serde_json::{Value, json};
 
@@ -47,13 +48,17 @@ async fn status(flags: &Parsed) -> Result<()> {
     let is_json = wants_json(flags)?;
     let client = connect(flags)?;
     let members = super::members(&client).await?;
-    let health = Health::examine(&client, members).await?;
+    let mut health = Health::examine(&client, members).await?;
+    if health.members.has_quorum {
+        health.upload_failure = s3::upload_failure(&client).await?;
+    }
+    let problems = health.messages();
 
     if is_json {
         print_json(&health.to_json())?;
     } else {
         print_tables(&health.members, &health.nodes)?;
-        let mut notes = Vec::from_iter(health.problems.iter().map(|it| format!("Problem: {it}")));
+        let mut notes = Vec::from_iter(problems.iter().map(|it| format!("Problem: {it}")));
         notes.extend(health.advice());
         notes.extend(health.upgrade_note().map(|note| format!("Upgrade to {note}")));
         if !notes.is_empty() {
@@ -61,7 +66,7 @@ async fn status(flags: &Parsed) -> Result<()> {
         }
         notes.iter().try_for_each(|note| say(note))?;
     }
-    ensure!(health.problems.is_empty() || !flags.on("check"), "the cluster is not healthy");
+    ensure!(problems.is_empty() || !flags.on("check"), "the cluster is not healthy");
     Ok(())
 }
 

@@ -197,6 +197,11 @@ fn a_schedule_prunes_only_its_own_snapshots_and_only_after_an_upload() -> Result
     is_refused(&server, "delete etcd-snapshot-a-1", "there is no snapshot")?;
     is_refused(&server, "save", "is on the server, but not in S3")?;
     assert_eq!(count("hunter2"), 0);
+
+    let status = || server.run(isopod(), "cluster status").unwrap();
+    assert!(status().contains("Problem: the scheduled snapshot of a failed in S3"));
+    lock(&bucket.state).refuses_writes = false;
+    Limited::HANG.until("the recovery", || !status().contains("failed in S3"))?;
     Ok(())
 }
 

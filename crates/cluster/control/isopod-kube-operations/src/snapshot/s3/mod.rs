@@ -12,7 +12,7 @@ use isopod_aws::{Bucket, Failure};
 use isopod_base::units::go_duration;
 
 pub use self::settings::{NAMESPACE, PREFIX, Settings};
-pub use self::uploader::{ROUTE, Source, Uploader};
+pub use self::uploader::{ROUTE, Source, Uploader, upload_failure};
 use super::format::{self, Header};
 use super::{Summary, check_name, sort, surplus};
 

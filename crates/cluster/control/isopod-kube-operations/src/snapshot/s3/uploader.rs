@@ -1,15 +1,18 @@
 //! A server's own use of S3: the uploads of its schedule, and its routes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use isopod_base::chain;
+use http::Method;
+use isopod_base::{chain, lock};
+use isopod_kube_client::Client;
 use isopod_kube_storage::{Key, Storage};
 use isopod_kube_types::core::{ConfigMap, Secret};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::{NAMESPACE, S3Error, Settings};
-use crate::routes::{Refusal, Request, encode, no_route, refusal};
+use crate::routes::{PREFIX, Refusal, Request, encode, no_route, refusal};
 use crate::snapshot::{self, Snapshots, Summary};
 
 /// The first segment of the routes. A server without S3 answers 404 to all of them.
@@ -29,10 +32,21 @@ pub struct Uploader {
     pub source: Source,
     /// The snapshots on the server's disk.
     pub snapshots: Arc<Snapshots>,
+    /// The failure of the latest scheduled upload, as a sentence.
+    pub failure: Mutex<Option<String>>,
+}
+
+/// Returns the failure of the answering server's latest scheduled upload.
+pub async fn upload_failure(client: &Client) -> Result<Option<String>, isopod_kube_client::Error> {
+    match client.send(Method::GET, &format!("{PREFIX}{ROUTE}/failure"), &Value::Null).await {
+        // The server has no S3, or the user may not see snapshots.
+        Err(error) if matches!(error.code(), 403 | 404) => Ok(None),
+        answer => Ok(answer?.as_str().map(str::to_owned)),
+    }
 }
 
 impl Uploader {
-    /// Uploads a scheduled snapshot, and only then prunes the earlier ones. It logs the outcome.
+    /// Uploads a scheduled snapshot, and only then prunes the earlier ones. It records the outcome.
     pub async fn keep(&self, storage: &Storage, saved: Summary, prefix: &str, retention: usize) {
         let work = async {
             let settings = self.settings(storage)?;
@@ -40,9 +54,13 @@ impl Uploader {
             tracing::info!("uploaded the snapshot {}", copy.path.display());
             settings.prune(prefix, &saved.server, settings.retention.unwrap_or(retention)).await
         };
-        if let Err(error) = work.await {
-            tracing::error!("the scheduled snapshot failed in S3: {}", chain(&error));
+        let failure = work.await.err().map(|error| {
+            format!("the scheduled snapshot of {} failed in S3: {}", saved.server, chain(&error))
+        });
+        if let Some(failure) = &failure {
+            tracing::error!("{failure}");
         }
+        *lock(&self.failure) = failure;
     }
 
     /// Answers a request, unless no route matches it.
@@ -53,6 +71,9 @@ impl Uploader {
     ) -> Option<Result<Bytes, Refusal>> {
         let path: Vec<&str> = request.path.split('/').collect();
         let [ROUTE, rest @ ..] = &path[..] else { return None };
+        if request.method == "GET" && rest == ["failure"] {
+            return Some(encode(&*lock(&self.failure)));
+        }
         Some(self.route(storage, request.method, rest).await)
     }
 
