@@ -100,6 +100,8 @@ pub(crate) struct Certificates {
     pub(crate) client_key: Option<PathBuf>,
     pub(crate) allowed_common_names: Vec<String>,
     pub(crate) allowed_hostnames: Vec<String>,
+    /// Do not compare a connecting peer's address with its certificate.
+    pub(crate) skips_client_san: bool,
 }
 
 /// Everything that can be set.

@@ -50,7 +50,11 @@ pub(crate) fn for_peers(settings: &Settings) -> Result<PeerTls> {
             let client_certificate = peers.client_certificate.zip(peers.client_key);
             PeerTls::by_files(
                 TlsFiles { certificate, key, authorities, required, revoked },
-                TlsOptions { policy, client_certificate },
+                TlsOptions {
+                    policy,
+                    client_certificate,
+                    verifies_client_san: !peers.skips_client_san,
+                },
             )?
         }
         _ if peers.auto => {

@@ -1,7 +1,6 @@
 //! One connection between two members: who speaks to whom, and frames.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +11,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::address::Address;
-use crate::tls::PeerTls;
-use crate::{PeerError, Refusal};
+use crate::tls::{PeerTls, ServerSide};
+use crate::{PeerError, Refusal, san};
 
 const MAGIC: &[u8; 8] = b"isopeer1";
 const HELLO_BYTES: usize = 33;
@@ -116,13 +115,21 @@ pub(crate) async fn connect(
 /// Performs the handshake of an accepted connection, and reads its greeting.
 pub(crate) async fn accept(
     socket: TcpStream,
-    tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<ServerSide>,
 ) -> Result<(Stream, Hello), PeerError> {
     let accepting = async {
         set_up(&socket)?;
         let mut stream: Stream = match tls {
             None => Box::new(socket),
-            Some(tls) => Box::new(TlsAcceptor::from(tls).accept(socket).await?),
+            Some(ServerSide { config, verifies_client_san }) => {
+                let caller = socket.peer_addr()?.ip();
+                let stream = TlsAcceptor::from(config).accept(socket).await?;
+                let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                if verifies_client_san && let Some(certificate) = chain.first() {
+                    san::check(certificate, caller).await?;
+                }
+                Box::new(stream)
+            }
         };
 
         let mut bytes = [0; HELLO_BYTES];

@@ -13,6 +13,7 @@ mod connection;
 mod join;
 mod link;
 mod peers;
+mod san;
 mod snapshot;
 mod tls;
 
@@ -38,6 +39,9 @@ pub enum PeerError {
     /// The peer sent something that this version's protocol does not have.
     #[error("the other side does not speak this protocol: {0}")]
     Protocol(&'static str),
+    /// A connecting peer has the certificate of another machine.
+    #[error("the peer's certificate is not for its address")]
+    WrongAddress,
     /// It took too long.
     #[error("no answer in time")]
     Timeout,

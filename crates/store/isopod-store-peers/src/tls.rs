@@ -29,6 +29,9 @@ pub struct TlsOptions {
     pub policy: Policy,
     /// Files of another certificate and key for connections that this member opens.
     pub client_certificate: Option<(PathBuf, PathBuf)>,
+    /// Whether a connecting peer's address must be in its certificate's SAN. Members whose
+    /// addresses may change leave this off.
+    pub verifies_client_san: bool,
 }
 
 /// TLS of one member.
@@ -38,8 +41,15 @@ pub struct PeerTls(Followed<Sides>);
 /// Settings for those who connect, and for connecting.
 #[derive(Debug, Clone)]
 struct Sides {
-    server: Option<Arc<ServerConfig>>,
+    server: Option<ServerSide>,
     client: Arc<ClientConfig>,
+}
+
+/// Settings for accepting a connection.
+#[derive(Debug, Clone)]
+pub(crate) struct ServerSide {
+    pub(crate) config: Arc<ServerConfig>,
+    pub(crate) verifies_client_san: bool,
 }
 
 impl PeerTls {
@@ -65,8 +75,9 @@ impl PeerTls {
 
     /// Uses a self-signed certificate: connections are encrypted, and no peer is verified.
     pub fn unverified(identity: Identity, policy: &Policy) -> Result<Self, TlsError> {
+        let config = Arc::new(isopod_tls::server_with(identity, None, policy)?);
         Ok(Self(Followed::fixed(Sides {
-            server: Some(Arc::new(isopod_tls::server_with(identity, None, policy)?)),
+            server: Some(ServerSide { config, verifies_client_san: false }),
             client: Arc::new(isopod_tls::client_of_any_with(None, policy)?),
         })))
     }
@@ -77,7 +88,7 @@ impl PeerTls {
         Ok(Self(Followed::fixed(Sides { server: None, client })))
     }
 
-    pub(crate) fn server(&self) -> Option<Arc<ServerConfig>> {
+    pub(crate) fn server(&self) -> Option<ServerSide> {
         self.0.get().server
     }
 
@@ -101,7 +112,8 @@ fn read(files: &TlsFiles, options: &TlsOptions) -> Result<Sides, TlsError> {
     let clients = files
         .required
         .then(|| ClientAuthorities { roots: roots.clone(), revoked: revoked.unwrap_or_default() });
-    let server = Some(Arc::new(isopod_tls::server_with(identity()?, clients, &options.policy)?));
+    let config = Arc::new(isopod_tls::server_with(identity()?, clients, &options.policy)?);
+    let server = Some(ServerSide { config, verifies_client_san: options.verifies_client_san });
 
     let own = match &options.client_certificate {
         Some((certificate, key)) => isopod_tls::read_identity(certificate, key)?,

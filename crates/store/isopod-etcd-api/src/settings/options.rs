@@ -163,6 +163,7 @@ pub(super) const OPTIONS: &[Opt] = options! {
     "peer-crl-file": set!(|v| peers.revoked = path(v)), "Revocation list for peer certificates";
     "peer-cert-allowed-cn": set!(|v| peers.allowed_common_names = list(v)), "Common names, one of which a peer certificate must have";
     "peer-cert-allowed-hostname": set!(|v| peers.allowed_hostnames = list(v)), "SAN host names, one of which a peer certificate must have";
+    "peer-skip-client-san-verification": Switch(|s, on| s.peers.skips_client_san = on), "";
     "peer-auto-tls": Switch(|s, on| s.peers.auto = on), "Generate a self-signed certificate for peer connections";
     "cipher-suites": Set(cipher_suites), "TLS 1.2 cipher suites to allow";
     "tls-min-version": set!(|v| tls.min_version = tls_version(v)?), "Minimum TLS version: TLS1.2 or TLS1.3 (TLS1.2)";
@@ -231,7 +232,6 @@ pub(super) const OPTIONS: &[Opt] = options! {
     "max-snapshots": Moot(SEGMENTS), "";
     "max-wals": Moot(SEGMENTS), "";
     "memory-mlock": MootSwitch("to prevent swapping, set MemorySwapMax=0 for the service"), "";
-    "peer-skip-client-san-verification": MootSwitch("a connecting peer's address is never compared with its SAN"), "";
     "proxy-dial-timeout": Moot(V2), "";
     "proxy-failure-wait": Moot(V2), "";
     "proxy-read-timeout": Moot(V2), "";

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use isopod_mvcc::{Command, KeyRange, LeaseGrant, PutRequest, RangeRequest, Request, State};
 use isopod_store::{Membership, OpenError, Store, StoreConfig, StoreError, Trust};
-use isopod_store_peers::{Address, PeerTls, Peers, TlsFiles, find_cluster};
+use isopod_store_peers::{Address, PeerTls, Peers, TlsFiles, TlsOptions, find_cluster};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -274,7 +274,7 @@ fn a_member_joins_learns_everything_votes_and_leaves() {
     });
 }
 
-/// Writes a new authority and a certificate of it for 127.0.0.1.
+/// Writes a new authority, a certificate of it for 127.0.0.1, and one for another machine.
 fn write_certificates(dir: &Path) {
     let authority_key = rcgen::KeyPair::generate().unwrap();
     let mut authority = rcgen::CertificateParams::new(Vec::new()).unwrap();
@@ -284,12 +284,22 @@ fn write_certificates(dir: &Path) {
     let key = rcgen::KeyPair::generate().unwrap();
     let own = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let own = own.signed_by(&key, &issuer).unwrap();
+    let other = rcgen::CertificateParams::new(vec!["192.0.2.1".to_owned()]).unwrap();
+    std::fs::write(dir.join("other.pem"), other.signed_by(&key, &issuer).unwrap().pem()).unwrap();
     std::fs::write(dir.join("ca.pem"), certificate.pem()).unwrap();
     std::fs::write(dir.join("key.pem"), key.serialize_pem()).unwrap();
     std::fs::write(dir.join("cert.pem"), own.pem()).unwrap();
 }
 
 fn by_files(dir: &Path) -> PeerTls {
+    with_options(dir, TlsOptions::default())
+}
+
+fn verifying_san(dir: &Path) -> PeerTls {
+    with_options(dir, TlsOptions { verifies_client_san: true, ..TlsOptions::default() })
+}
+
+fn with_options(dir: &Path, options: TlsOptions) -> PeerTls {
     let certificate = dir.join("cert.pem");
     if !certificate.exists() {
         write_certificates(dir);
@@ -298,7 +308,7 @@ fn by_files(dir: &Path) -> PeerTls {
     let authorities = Some(dir.join("ca.pem"));
     PeerTls::by_files(
         TlsFiles { certificate, key, authorities, required: true, revoked: None },
-        Default::default(),
+        options,
     )
     .unwrap()
 }
@@ -314,6 +324,21 @@ fn certificates_are_replaced_without_a_restart() {
     cluster.restart(2);
     let found = cluster.run(get(&cluster.store(2), "second"));
     assert_eq!(found.as_deref(), Some(&b"2"[..]));
+}
+
+#[test]
+fn another_machines_certificate_is_refused_where_the_san_is_verified() {
+    for (tls, is_admitted) in [(by_files as fn(&Path) -> PeerTls, true), (verifying_san, false)] {
+        let cluster = Cluster::new(1, true, tls);
+        cluster.run(put(&cluster.store(0), "ready", "1"));
+        let known = [Address::parse(&cluster.urls(0)[0]).unwrap()];
+        let dir = cluster.dir.path();
+        assert!(cluster.run(find_cluster(&known, &tls(dir))).is_ok());
+
+        let client_certificate = Some((dir.join("other.pem"), dir.join("key.pem")));
+        let other = with_options(dir, TlsOptions { client_certificate, ..TlsOptions::default() });
+        assert_eq!(cluster.run(find_cluster(&known, &other)).is_ok(), is_admitted);
+    }
 }
 
 #[test]
