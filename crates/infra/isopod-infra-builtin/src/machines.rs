@@ -48,6 +48,8 @@ pub(crate) fn read(machine: &Value) -> Result<Value, BuiltinError> {
     if !description_file(name)?.try_exists()? {
         return Ok(Value::Null(machine.ty()));
     }
+    // An earlier release wrote no `.gitignore`.
+    prepare_project(Path::new(PROJECT))?;
     let status = devbox(&["status", "--machine-readable", name])?;
     if status.contains(",state,not_created") {
         return Ok(Value::Null(machine.ty()));
@@ -88,7 +90,7 @@ pub(crate) fn create(planned: &Value) -> Result<Value, BuiltinError> {
         return Err(BuiltinError::MachineExists { name: name.to_string(), project: PROJECT });
     }
     let description = describe(planned)?.to_string();
-    fs::create_dir_all(PROJECT)?;
+    prepare_project(Path::new(PROJECT))?;
     replace(&Path::new(PROJECT).join("Vagrantfile"), include_bytes!("machines.rb"), 0o644)?;
     replace(&description_file(name)?, description.as_bytes(), 0o600)?;
     let kubeconfig = format!("{PROJECT}/{KUBECONFIG}");
@@ -115,6 +117,16 @@ pub(crate) fn delete(machine: &Value) -> Result<(), BuiltinError> {
     if description_file(name)?.try_exists()? {
         devbox(&["destroy", "--force", name])?;
         fs::remove_file(description_file(name)?)?;
+    }
+    Ok(())
+}
+
+/// Creates the project's directory, and keeps its keys and disks out of Git.
+fn prepare_project(directory: &Path) -> Result<(), BuiltinError> {
+    fs::create_dir_all(directory)?;
+    let file = directory.join(".gitignore");
+    if !file.try_exists()? {
+        replace(&file, b"*\n", 0o644)?;
     }
     Ok(())
 }
@@ -167,4 +179,17 @@ fn devbox(arguments: &[&str]) -> Result<String, BuiltinError> {
         return Err(BuiltinError::Devbox(message.trim().trim_start_matches("isopod: ").into()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn git_ignores_the_whole_project() {
+        let directory = tempfile::tempdir().unwrap();
+        let project = directory.path().join(PROJECT);
+        prepare_project(&project).unwrap();
+        assert_eq!(fs::read_to_string(project.join(".gitignore")).unwrap(), "*\n");
+    }
 }
