@@ -41,7 +41,7 @@ pub(super) const LANGUAGES: [Language; 8] = [
     },
     Language {
         name: "Ruby",
-        marker: r"Gemfile|_layouts/\w+\.html",
+        marker: r"Gemfile|app\.rb|config\.ru|_layouts/\w+\.html",
         programs: "bundle|ruby|rails|puma|rackup",
         dependencies: dependencies::ruby,
         rules: &[JAVASCRIPT_RULES, table!("languages/ruby.yaml")],

@@ -178,7 +178,8 @@ impl Variables<'_> {
     fn helper(&mut self, expression: &str, owner: &str) -> Result<Option<String>> {
         let (name, argument) = expression.split_once(':').unwrap_or((expression, ""));
         let number = argument.parse::<usize>().ok().filter(|number| *number > 0);
-        ensure!(number <= Some(secret::LENGTH_MAX), "${{{expression}}} is too long");
+        let has_length = matches!(name, "password" | "base64" | "hash" | "jwt");
+        ensure!(!has_length || number <= Some(secret::LENGTH_MAX), "${{{expression}}} is too long");
         let length = |default| number.unwrap_or(default);
         let time = || match argument {
             "" => Ok(Timestamp::now()),

@@ -15,7 +15,7 @@ RUN go mod download
 {{end}}
 COPY {{if .js_build}}--from=assets /app{{else}}.{{end}} .
 {{if .templ}}
-RUN go run github.com/a-h/templ/cmd/templ@{{.templ}} generate
+RUN --mount=type=cache,target=/root/.cache/go-build go run github.com/a-h/templ/cmd/templ@{{.templ}} generate
 {{end}}
 {{if not .has_sums}}
 RUN {{if not .has_module}}go mod init app && {{end}}go mod tidy

@@ -13,7 +13,7 @@
   match: '\.isBlank\(\)|\b(?:List|Map|Path|Set)\.of\(|\bFiles\.(?:read|write)String\(|import java\.net\.http\.'
   replace: {minimum: '11'}
 # Lombok fails on each JDK that is newer than itself.
-- {if: eq .minimum "19" "20" "22" "23" "24", uses: lombok, set: {version: '{{.minimum}}'}}
+- {if: eq .minimum "18" "19" "20" "22" "23" "24", uses: lombok, set: {version: '{{.minimum}}'}}
 # Only the long-term releases have maintained images.
 - {if: .minimum, text: '>={{.minimum}}', choose: {version: ['8', '11', '17', '21', '25']}}
 - {set: {version: '21'}, add: {ignored: target build .gradle}}

@@ -73,7 +73,7 @@
   match: adapter-auto
   set: {web: node build}
   add: {url_variables: ORIGIN}
-  replace: {js_build: 'npm install --no-save --legacy-peer-deps @sveltejs/adapter-auto@npm:@sveltejs/adapter-node@1 && {{.js_build}}'}
+  replace: {js_install: '({{.js_install}}) && npm install --no-save --legacy-peer-deps @sveltejs/adapter-auto@npm:@sveltejs/adapter-node@1'}
 - {uses: '(?:dev:)?@sveltejs/adapter-node', set: {web: node build}, add: {url_variables: ORIGIN}}
 - {uses: '(?:dev:)?@astrojs/node', set: {web: node dist/server/entry.mjs}}
 - {uses: '@nestjs/core', file: 'package\.json', key: '/scripts/start:prod', as: web}

@@ -68,7 +68,7 @@ RUN echo 'Listen {{.port}}' >/etc/apache2/ports.conf \
     && install -d -o www-data -g www-data /app{{if .sqlite}} /data{{end}}{{if .writes_data}} /app/data{{end}}
 COPY {{if .composer}}--from=build --chown=www-data:www-data /app{{else}}--chown=www-data:www-data .{{end}} ./
 {{if .js_build}}
-COPY --from=assets --chown=www-data:www-data /app/{{.document_root}} {{.document_root}}
+COPY --from=assets --chown=www-data:www-data /app/{{or .built_page .document_root}} {{.document_root}}
 {{end}}
 USER www-data
 {{if .uploads}}

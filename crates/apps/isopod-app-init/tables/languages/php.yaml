@@ -26,6 +26,9 @@
 - {file: 'index\.html', mark: has_page}
 - {if: not (or .document_root .has_page), file: '[\w-]+\.php', match: '(?i)<html', set: {document_root: ., index: '{{.path}}'}}
 - {if: and .has_page (not .js_build), file: '(?:\w+/index|[\w-]+)\.php', set: {document_root: .}}
+# A bundler's page may have its back end beside it.
+- {if: and .has_page .js_build (not .document_root), file: 'vite\.config\.\w+', mark: has_bundler}
+- {if: .has_bundler, file: '(?:api|backend|server)/index\.php', set: {document_root: ., built_page: dist}}
 - {if: .document_root, set: {web: apache2-foreground}}
 - {uses: 'laravel/.*|symfony/framework-bundle|slim/slim|cakephp/cakephp|yiisoft/yii2|codeigniter4/.*', mark: front_controller}
 

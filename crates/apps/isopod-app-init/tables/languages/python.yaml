@@ -10,7 +10,7 @@
 - {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
 # These releases import modules that later ones of Python or setuptools have dropped.
 - {file: &pins 'requirements(?:/\w+)?\.txt', match: '(?im)^(?:django[=~]=1\.|markupsafe==(?:0\.|1\.0))', set: {version: '3.6'}}
-- {file: *pins, match: '(?im)^(?:psycopg2(?:-binary)?==2\.[4-7]\b|pillow==[2-6]\.|sqlalchemy==(?:0|1\.[0-2])\.|werkzeug==0\.1?[0-4]\b|greenlet==0\.)', set: {version: '3.7'}}
+- {file: *pins, match: '(?im)^(?:psycopg2(?:-binary)?==2\.[4-7]\b|pillow==[2-6]\.|sqlalchemy==(?:0|1\.[0-2])\.|werkzeug==0\.(?:1?[0-4]|15\.[0-4])\b|greenlet==0\.)', set: {version: '3.7'}}
 - {file: *pins, match: '(?im)^(?:django[=~]=[23]\.|flask[=~]=[01]\.|gunicorn==1\d\.|jinja2==2\.)', set: {version: '3.9'}}
 - {file: 'requirements\.txt', match: '(?im)^django[=~]=4\.[01]\b', set: {version: '3.11'}}
 # These need a newer Python than the next rules would choose.
@@ -41,6 +41,8 @@
 - {file: *pins, match: '(?im)^werkzeug[=~<]', mark: pins_werkzeug}
 - {if: not .pins_werkzeug, file: *pins, match: '(?im)^flask==(?:0\.|1\.0|1\.1\.[0-2])', add: {tools: "'werkzeug<2' 'jinja2<3' 'itsdangerous<2' 'markupsafe<2.1'"}}
 - {if: not .pins_werkzeug, file: *pins, match: '(?im)^flask==2\.[0-2]\.', add: {tools: "'werkzeug<2.3'"}}
+- {file: *pins, match: '(?im)^sqlalchemy[=~<]', mark: pins_sqlalchemy}
+- {if: not .pins_sqlalchemy, file: *pins, match: '(?im)^flask.sqlalchemy==2\.', add: {tools: "'sqlalchemy<1.4'"}}
 - {if: not .requirements, mark: needs_source}
 - {file: 'requirements(?:/.*)?\.txt', match: '(?m)^\s*(?:-[erc]|--(?:editable|requirement|constraint)|\.)', mark: needs_source}
 - {file: 'pyproject\.toml', match: 'tool\.uv\.workspace|\bpath\s*=', mark: local_packages}
@@ -122,7 +124,11 @@
 - {uses: flask, file: *modules, match: '(?m)^def create_app\(', set: {wsgi: '{{module .path}}:create_app()'}}
 # A script in a directory that is no package imports its neighbours by their bare names.
 - {file: '\w+/__init__\.py', mark: has_packages}
-- {if: not (or .django .has_packages), text: '{{or .asgi .wsgi}}', match: '^(\w+)\.\w+:', add: {python_path: '/app/{{.it}}'}}
+- {source: '.*\.py', match: '(?m)^from (?:\.\w*|(?:api|app|backend|server|src)\.[\w.]+) import', mark: has_packages}
+- {if: not (or .django .has_packages), text: '{{or .asgi .wsgi}}', match: '^(\w+)\.\w+:', mark: in_directory, add: {python_path: '/app/{{.it}}'}}
+# There, app/app.py hides its directory's name.
+- {if: .in_directory, text: '{{.asgi}}', match: &hides '^(?:api|app|server)\.((?:api|app|server):.*)', replace: {asgi: '{{.it}}'}}
+- {if: .in_directory, text: '{{.wsgi}}', match: *hides, replace: {wsgi: '{{.it}}'}}
 - {if: .asgi, set: {web: 'uvicorn {{.asgi}} --host 0.0.0.0 --port $PORT'}}
 - {file: 'gunicorn\.conf\.py', set: {bind: ' --bind 0.0.0.0:$PORT'}}
 # With this variable, importing a script does not start the server for development.

@@ -32,6 +32,16 @@
 - {uses: 'jekyll.*|github-pages', file: '_config\.ya?ml', if: not .web, set: {site: _site}, add: {ignored: _site}}
 - {file: Gemfile, mark: has_gemfile}
 - {if: not (or .has_gemfile .web), file: '_config\.ya?ml', set: {site: _site}, add: {ignored: _site}, files: {Gemfile: gemfile}}
+# A file's name need not be its gem's, and anybody may own that. So only these are installed unasked.
+- if: not (or .has_gemfile .site)
+  source: '.*\.r[bu]'
+  match: '(?m)^require .(bcrypt|haml|redcarpet|roda|sequel|sinatra|slim|sqlite3)\b'
+  each: true
+  mark: has_puma
+  add: {required_gems: '{{.it}} puma rackup'}
+  files: {Gemfile: gemfile}
+  note: 'nothing lists the gems, so the new Gemfile has the well-known ones that the source requires'
+- {text: '{{join .required_gems " "}}', match: sqlite3, mark: sqlite, add: {packages: libsqlite3-0}}
 
 - {file: 'config/application\.rb', match: 'Rails::Application', mark: rails}
 - if: .rails
@@ -65,9 +75,10 @@
 - {text: '{{.web}}', match: '^$|\b(?:rackup|ruby) ', mark: needs_server}
 - {if: and .needs_server (not (or .has_puma .has_other_server .has_old_bundler .site)), uses: 'sinatra|rack|roda', mark: has_puma, add: {gems: puma}}
 - {uses: rackup, mark: has_rackup}
+- {if: .required_gems, mark: has_rackup}
 - {file: 'Gemfile\.lock', match: '(?m)^    rack \([12]\.', mark: has_rackup}
 - {if: .has_puma, file: 'config\.ru', set: {web: 'bundle exec puma --port $PORT'}}
 - {file: 'config\.ru', set: {web: 'bundle exec rackup --host 0.0.0.0 --port $PORT'}}
-- {uses: sinatra, file: '\w+\.rb', match: 'require .sinatra.\s', set: {web: 'bundle exec ruby {{.path}} -o 0.0.0.0 -p $PORT'}}
+- {file: '\w+\.rb', match: 'require .sinatra.\s', set: {web: 'bundle exec ruby {{.path}} -o 0.0.0.0 -p $PORT'}}
 - {if: not (or .has_rackup .has_old_bundler .rails), text: '{{.web}}', match: 'rackup|ruby \S+\.rb', add: {gems: rackup}}
 - {set: {usual_port: '3000'}}

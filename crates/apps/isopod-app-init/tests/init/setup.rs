@@ -87,9 +87,12 @@ fn old_packages_get_a_runtime_of_their_time() {
     let poetry = ("pyproject.toml", "[tool.poetry.dependencies]\npython = '^3.10'\nflask = '*'");
     check(&[poetry, ("poetry.lock", "a-cp311-cp311"), app], "web", &["python:3.11-"]);
     check(&[("requirements.txt", "flask\nSQLAlchemy==2.0.23"), app], "web", &["python:3.11-"]);
+    let pins = ("requirements.txt", "flask\nWerkzeug==0.15.4\nFlask-SQLAlchemy==2.4.0");
+    check(&[pins, app], "web", &["python:3.7-", "'sqlalchemy<1.4'"]);
     let pom = "<java.version>22</java.version><artifactId>spring-boot</artifactId>\
                <dependency><artifactId>lombok</artifactId>";
     check(&[("pom.xml", pom)], "web", &["temurin-22 "]);
+    check(&[("pom.xml", &pom.replace("22", "18"))], "web", &["temurin-18 "]);
 }
 
 #[test]
@@ -112,4 +115,25 @@ fn a_build_has_the_tools_and_files_of_the_checkout() {
     let settings = ("src/main/resources/application.properties", "a=file:src/main/resources/b/");
     let pom = ("pom.xml", "<artifactId>spring-boot</artifactId>");
     check(&[pom, settings], "web", &["src/main/resources src/main/resources"]);
+}
+
+#[test]
+fn sinatra_without_a_gemfile_gets_one() {
+    let script = ("app.rb", "require 'sinatra'\nrequire 'unknown'\n");
+    check(&[script], "web", &["gem \"sinatra\"", "ruby app.rb", "!unknown", "!bundle add"]);
+    check(&[script, ("config.ru", "")], "web", &["exec puma", "!github-pages"]);
+}
+
+#[test]
+fn a_bundled_page_is_served_beside_its_php() {
+    let manifest = ("package.json", r#"{"scripts": {"build": "vite build", "start": "php a"}}"#);
+    let files = [manifest, ("index.html", ""), ("vite.config.js", ""), ("api/index.php", "")];
+    check(&files, "web", &["apache2-foreground", "/app/dist .\n"]);
+}
+
+#[test]
+fn a_script_in_a_directory_is_imported_as_its_neighbours_are() {
+    let flask = |source| [("requirements.txt", "flask"), ("app/app.py", source)];
+    check(&flask("from app.forms import A\napp = Flask()"), "web", &["app.app:", "!PYTHONPATH"]);
+    check(&flask("from forms import A\napp = Flask()"), "web", &["\"app:app", "PATH=/app/app"]);
 }

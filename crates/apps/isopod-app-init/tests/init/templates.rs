@@ -182,6 +182,17 @@ fn dokploy() {
 }
 
 #[test]
+fn a_programs_own_default_is_not_a_secrets_length() {
+    let settings = |content| format!("[[config.mounts]]\nfilePath = 'a'\ncontent = '{content}'\n");
+    let compose = ("app/docker-compose.yml", "services: {app: {image: a}}");
+    let result = |content| {
+        convert(&[compose, ("app/template.toml", &settings(content))], "--template app").1
+    };
+    result("${PORT:8081}").expect("a project");
+    assert_has(&result("${password:8081}").unwrap_err(), &["is too long"]);
+}
+
+#[test]
 fn access_to_the_host_is_shown() {
     for (fields, top, expected) in [
         ("volumes: ['/var/run/docker.sock:/s:ro']", "", "controls the engine"),
