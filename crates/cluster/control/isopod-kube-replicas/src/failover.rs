@@ -111,7 +111,7 @@ impl Group {
         let name = self.standby();
         let found = obstacle(name, nodes.iter().find(|node| node.name() == name), pods);
         let obstacle = found.or_else(|| Some(self.standby_obstacle()?.reason.clone()))?;
-        Some(format!("the volumes of {} cannot fail over: {obstacle}", self.title()))
+        Some(format!("the volumes of {} are at risk: {obstacle}", self.title()))
     }
 
     fn lost_only_copy(&self) -> String {

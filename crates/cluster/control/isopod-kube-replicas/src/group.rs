@@ -187,6 +187,13 @@ impl Group {
         Ok(groups)
     }
 
+    /// Returns the namespace of a record whose primary is being drained, or shuts down.
+    #[must_use]
+    pub fn namespace_in_handover(secret: Value) -> Option<String> {
+        let Record { roles, namespace, .. } = Self::decode(secret).ok()?.record;
+        (roles.handover == Some(isopod_replication::Handover::Planned)).then_some(namespace)
+    }
+
     pub(crate) fn decode(json: Value) -> Result<Self> {
         let secret: Secret = decode(json);
         let unreadable = |reason: &dyn std::fmt::Display| {

@@ -1,4 +1,4 @@
-//! Shows the maintenance page of a service that a drain or replacement keeps down for long.
+//! Shows the maintenance page of a service that a drain, replacement or handover keeps down for long.
 //!
 //! The proxy holds requests for 30 seconds, so a short stop fails none, and gets no page. Every server
 //! does this, since the one that has put a page up may be lost.
@@ -13,6 +13,7 @@ use isopod_app_move::transfer::Transfer;
 use isopod_kube_client::{Client, Informer, Key, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_operations::objects;
+use isopod_kube_replicas::Group;
 use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::networking::Ingress;
@@ -26,19 +27,35 @@ use crate::maintenance::ANNOTATION;
 const MESSAGE: &str = "This service is moving to another machine, and will be back shortly.";
 const PATIENCE: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The time after a handover for which its services may still be starting.
+const START_TIME: Duration = Duration::from_secs(600);
 
-/// Follows each transfer until it has ended, and its pages are gone.
+/// Follows each transfer and handover until it has ended, and its pages are gone.
 pub(super) async fn maintain(client: &Client) -> Infallible {
-    let record = Informer::start(client, &Resource::SECRETS, Query::named(&Transfer::key()));
+    let [record, groups] = [Query::named(&Transfer::key()), isopod_kube_replicas::records_query()]
+        .map(|query| Informer::start(client, &Resource::SECRETS, query));
     let changed = Arc::new(Notify::new());
-    let notifier = Arc::clone(&changed);
-    record.on_change(move |_| notifier.notify_one());
+    for informer in [&record, &groups] {
+        let notifier = Arc::clone(&changed);
+        informer.on_change(move |_| notifier.notify_one());
+    }
 
     loop {
         changed.notified().await;
         let mut down_since = BTreeMap::new();
+        let mut handed_over_at = BTreeMap::new();
         loop {
-            match Box::pin(update(client, &mut down_since)).await {
+            // A handover ends before the pods start, so it counts for as long as they are down.
+            handed_over_at.retain(|namespace: &String, at: &mut Instant| {
+                let is_down = down_since.keys().any(|key: &Key| key.namespace == *namespace);
+                at.elapsed() < if is_down { START_TIME } else { PATIENCE }
+            });
+            let secrets = groups.list().into_iter().map(Arc::unwrap_or_clone);
+            let in_handover = secrets.filter_map(Group::namespace_in_handover);
+            handed_over_at.extend(in_handover.map(|namespace| (namespace, Instant::now())));
+
+            let namespaces = handed_over_at.keys().cloned().collect();
+            match Box::pin(update(client, namespaces, &mut down_since)).await {
                 Ok(false) => break,
                 Ok(true) => {}
                 Err(error) => tracing::warn!("cannot update the pages of a transfer: {error:#}"),
@@ -48,13 +65,17 @@ pub(super) async fn maintain(client: &Client) -> Infallible {
     }
 }
 
-/// Puts pages up and takes them down. Returns whether a transfer is under way.
-async fn update(client: &Client, down_since: &mut BTreeMap<Key, Instant>) -> Result<bool> {
+/// Puts pages up and takes them down, in the `namespaces` of handovers and in those of a transfer.
+/// Returns whether either is under way.
+async fn update(
+    client: &Client,
+    mut namespaces: BTreeSet<String>,
+    down_since: &mut BTreeMap<Key, Instant>,
+) -> Result<bool> {
     // The Ingresses are read first, so that the page of a transfer that begins now is not seen as stale.
     let of_projects = Query { labels: PROJECT_LABEL.into(), ..Query::default() };
     let ingresses: Vec<Ingress> = objects::list(client, &of_projects).await?;
     let transfer = Transfer::read(client).await?.filter(|it| !it.progress.phase.is_final());
-    let mut namespaces = BTreeSet::new();
     if let Some(Transfer { volumes, paths, .. }) = &transfer {
         namespaces.extend(volumes.iter().map(|it| it.claim().namespace));
         namespaces.extend(paths.iter().map(|it| it.namespace.clone()));
@@ -76,7 +97,7 @@ async fn update(client: &Client, down_since: &mut BTreeMap<Key, Instant>) -> Res
             objects::patch(client, ingress, hide).await?;
         }
     }
-    Ok(transfer.is_some())
+    Ok(transfer.is_some() || !namespaces.is_empty())
 }
 
 async fn is_served(client: &Client, ingress: &Ingress) -> Result<bool> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use isopod_kube_client::{Key, Patch, Resource};
 use isopod_kube_types::Meta;
 use isopod_kube_types::lean::Pod;
@@ -58,10 +59,12 @@ impl Controller<'_> {
     /// During a planned handover, also deletes the pods on the primary, with their grace period.
     pub(super) async fn move_pods(&mut self, group: &Group) -> Result<()> {
         let is_handing_over = group.record.roles.handover == Some(Handover::Planned);
-        for pod in self.pods_of(group).iter().filter(|pod| !pod.spec.node_name.is_empty()) {
+        let pods = self.pods_of(group);
+        let mut deletions = Vec::new();
+        for pod in pods.iter().filter(|pod| !pod.spec.node_name.is_empty()) {
             if pod.spec.node_name == group.primary() {
                 if is_handing_over && !pod.is_terminating() {
-                    self.delete_pod(pod, None).await?;
+                    deletions.push((pod, None));
                 }
                 continue;
             }
@@ -80,10 +83,13 @@ impl Controller<'_> {
             if pod.annotation(SINGLETON) == Some("true") {
                 self.stop_singleton(pod).await?;
             } else {
-                self.delete_pod(pod, Some(0)).await?;
+                deletions.push((pod, Some(0)));
             }
         }
-        Ok(())
+
+        // Each successor waits for its deletion, and the store commits concurrent writes together.
+        let deletions = deletions.into_iter().map(|(pod, grace)| self.delete_pod(pod, grace));
+        join_all(deletions).await.into_iter().collect()
     }
 
     /// Deletes a singleton only once it has stopped, since its successor starts when it is gone.
