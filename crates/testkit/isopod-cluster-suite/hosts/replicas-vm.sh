@@ -3,6 +3,7 @@
 # killed emulator loses its page cache. The machine vN is at 192.0.2.10N, and its port is tapN.
 #
 # $HOSTS is this folder, and $VM_SYSTEMS the cache of `vm_system`. All else is in the working directory.
+# After `use_user_mode_linux`, the machines are not emulated: see replicas-uml.sh.
 
 repository=$HOSTS/../../../..
 
@@ -25,7 +26,7 @@ vm_system() (
         ;;
     *)
         unshare --mount sh "$repository/crates/testkit/isopod-testkit/src/vm/debian.sh" \
-            "$PWD" amd64 "$1" drbd-utils e2fsprogs
+            "$PWD" amd64 "$1" drbd-utils e2fsprogs dmsetup
         ;;
     esac
     mv "$system.new" "$system"
@@ -52,7 +53,7 @@ vm_settings() (
     mkdir -p "$1/etc/isopod" "$1/etc/systemd/network" "$1/etc/systemd/system/multi-user.target.wants"
     cd "$1/etc" || exit
     echo "v$2" >hostname
-    printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=192.0.2.10$2/24" Gateway=192.0.2.254 \
+    printf '%s\n' '[Match]' 'Name=eth0 vec0' '[Network]' "Address=192.0.2.10$2/24" Gateway=192.0.2.254 \
         IPv6AcceptRA=no >systemd/network/wired.network
     # SSH would cost seconds for each command.
     printf '%s\n' '[Service]' Environment=HOME=/root 'ExecStart=/usr/bin/busybox nc -ll -p 23 -e /bin/sh' \
@@ -80,20 +81,29 @@ make_disks() (
         exit
     fi
 
-    ln -s "$system/vmlinuz" "v$number.kernel"
     cp --sparse=always "$system/root.img" "v$number.root"
     vm_install "$number"
     mount -o loop "v$number.root" root
     vm_settings root "$number" "$@"
     printf '%032d\n' "$number" >root/etc/machine-id
     echo nameserver 192.0.2.254 >root/etc/resolv.conf
-    echo /dev/vda /var/lib/isopod/cluster/storage ext4 noinit_itable >>root/etc/fstab
+    add_kernel "$number" "$system"
     cp "$repository"/packaging/systemd/system/* root/etc/systemd/system/
     [ ! -d files ] || cp -a files/. root/
     chroot root systemctl --quiet enable isopod.service "isopod-$role.service"
     shorten_boot root/etc/systemd
     umount root
 )
+
+# add_kernel N SYSTEM: gives the mounted root a kernel, its drivers and the disk of the volumes.
+add_kernel() {
+    ln -s "$2/vmlinuz" "v$1.kernel"
+    echo /dev/vda /var/lib/isopod/cluster/storage ext4 noinit_itable >>root/etc/fstab
+    # Announcing all devices would take much of an emulated boot.
+    mkdir root/etc/systemd/system/systemd-udev-trigger.service.d
+    printf '%s\n' '[Service]' ExecStart= 'ExecStart=modprobe -a virtio_pci virtio_blk virtio_net virtio_rng' \
+        >root/etc/systemd/system/systemd-udev-trigger.service.d/few-devices.conf
+}
 
 # shorten_boot DIRECTORY: leaves out what takes most of an emulated boot, and lets the rest be slow.
 shorten_boot() (
@@ -103,9 +113,6 @@ shorten_boot() (
         dev-hugepages.mount sys-kernel-debug.mount sys-kernel-tracing.mount; do
         ln -sf /dev/null "system/$unit"
     done
-    mkdir system/systemd-udev-trigger.service.d
-    printf '%s\n' '[Service]' ExecStart= 'ExecStart=modprobe -a virtio_pci virtio_blk virtio_net virtio_rng' \
-        >system/systemd-udev-trigger.service.d/few-devices.conf
     printf '%s\n' '[Manager]' DefaultTimeoutStartSec=900 DefaultDeviceTimeoutSec=900 >system.conf
 )
 
@@ -215,3 +222,7 @@ drop() {
 
 # vm_cut N [M]: drops a machine's packets to the machine M, or to all machines and hosts.
 vm_cut() { drop "iifname tap$1 ${2:+oifname tap$2}" "oifname tap$1 ${2:+iifname tap$2}"; }
+
+use_user_mode_linux() { touch user-mode && . "$HOSTS/replicas-uml.sh"; }
+# shellcheck source=/dev/null
+[ ! -e user-mode ] || . "$HOSTS/replicas-uml.sh"

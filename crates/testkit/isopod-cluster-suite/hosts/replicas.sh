@@ -80,22 +80,16 @@ start_machines() {
         add_voters 192.0.2.1 b c && start_agents "$@"
 }
 
-# start_emulated_servers SYSTEM SYSTEM: the same with the servers inside v1 and v2, each of which needs a
-# core. The third machine is only the witness.
-start_emulated_servers() {
-    touch emulated-servers
-    # These are the manual's timers for slow machines. Emulated, the default heartbeats take a third of a processor.
-    election='election-timeout=5000' heartbeat='heartbeat-interval=500'
-    settings=$(printf '%s\n' 'disable: [metrics-server]' "etcd-arg: [$election, $heartbeat]")
-    first=https://192.0.2.101:6443
-    vm_create 1 "$1" server "$settings" && vm_boot 1 && vm_create 2 "$2" server "$settings" "server: $first" &&
-        fetch_kubeconfig && vm_boot 2 && eventually has_members 2 || return
-    # Only c is used. As the third host, it has the third machine's port.
-    hosts create a b c &&
-        hosts service c isopod server --witness --token secret --server $first --etcd-arg $election --etcd-arg $heartbeat &&
-        eventually has_members 3 && await_nodes 1 2 || return
-    # From now on it names both servers, so commands outlive the first.
-    eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' | grep 192.0.2.102" && fetch_kubeconfig
+# start_servers SYSTEM SYSTEM SYSTEM: starts three machines that each run their own server.
+start_servers() {
+    vm_create 1 "$1" server && vm_boot 1 && fetch_kubeconfig || return
+    for number in 2 3; do
+        shift
+        vm_create $number "$1" server 'server: https://192.0.2.101:6443' && vm_boot $number &&
+            eventually has_members $number || return
+    done
+    # From now on it names all servers, so commands outlive the first.
+    await_nodes 1 2 3 && eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' | grep 192.0.2.103" && fetch_kubeconfig
 }
 
 fetch_kubeconfig() {
@@ -112,12 +106,7 @@ add_voters() {
 has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }
 
 # hosts_of N...: prints the simulated hosts that belong to these machines, if they have any.
-hosts_of() {
-    if [ -e emulated-servers ]; then echo "$@" | tr -d 12 | tr 3 c; else echo "$@" | tr 123 abc; fi
-}
-
-# vms_of N...: prints the numbers of those that have a VM.
-vms_of() { for each; do [ ! -e "v$each.root" ] || echo "$each"; done; }
+hosts_of() { [ -e user-mode ] || echo "$@" | tr 123 abc; }
 
 # machine_signal SIGNAL N: signals the VM and the simulated host of a machine.
 machine_signal() {
@@ -135,18 +124,15 @@ machine_signal() {
 
 # machine_off N...: cuts the power of these machines at one moment.
 machine_off() {
-    vms=$(vms_of "$@")
-    for each in $vms; do vm_signal STOP "$each" || return; done
+    for each; do vm_signal STOP "$each" || return; done
     for each; do [ -z "$(hosts_of "$each")" ] || ip link set "port$each" down || return; done
-    # shellcheck disable=SC2086
-    vm_off $vms || return
+    vm_off "$@" || return
     for host in $(hosts_of "$@"); do hosts power-off "$host" || return; done
 }
 
 machine_on() {
     for host in $(hosts_of "$@"); do hosts power-on "$host" || return; done
-    # shellcheck disable=SC2046
-    vm_boot $(vms_of "$@")
+    vm_boot "$@"
 }
 
 # break_file_system N FILE: reports an error to the ext4 whose volume has this file, which turns it read-only.
@@ -182,6 +168,25 @@ END
 }
 
 deploy_shop() { write_shop && on a isopod up --cluster --volume-size 48Mi shop; }
+
+# Deploys a site that starts 45 s late while its volume has the file `slow`.
+deploy_slow_site() {
+    mkdir -p site && cat >site/compose.yaml <<'END' && isopod up --cluster --volume-size 48Mi site
+x-isopod: {copies: 2}
+services:
+  web:
+    image: bb
+    restart: always
+    stop_grace_period: 1s
+    volumes: [pages:/pages]
+    command: [sh, -c, "cd /pages; [ ! -e slow ] || sleep 45; echo ok >index.html; exec httpd -f"]
+    healthcheck: {test: wget -q -O /dev/null localhost, interval: 5s, start_period: 90s, start_interval: 1s}
+    x-isopod: {domain: site.localhost, port: 80}
+volumes: {pages: {}}
+END
+}
+
+visit_site() { curl -skL -m 2 --connect-to "::192.0.2.10$(group primary):" http://site.localhost/; }
 
 # group FIELD: prints a field of the first group of replicated volumes. The node vN is printed as N.
 group() { isopod cluster volumes list -o json | jq -r ".[0].$1" | sed 's/^v//'; }

@@ -6,7 +6,8 @@
 //! names their folder. `kubectl` is the program that `isopod_testkit::kubectl` chooses.
 //!
 //! A case that `needs` `long` or `peers` belongs to that tier of `scripts/test`. One that needs
-//! `linux-6.3` is skipped on older kernels.
+//! `linux-6.3` is skipped on older kernels, and one that needs `user-mode-linux` without the
+//! kernel that `hosts/replicas-uml.sh` describes.
 //!
 //! On Kubernetes' own control plane, the cases of some topics share a cluster. There a case that
 //! needs `alone` runs after the others, by itself. One that needs `standalone` starts the agent

@@ -10,8 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-# The machines with a node. Beside emulated servers, the third is only a witness.
-MACHINES = tuple(number for number in (1, 2, 3) if Path(f"v{number}.root").exists())
+MACHINES = (1, 2, 3)
 CONNECT_TIMEOUT_S = 10
 # Long, so that a late acknowledgement from a frozen or paused primary is still recorded.
 ANSWER_TIMEOUT_S = 300

@@ -108,7 +108,7 @@ def await_writes(clients: list[Client]) -> None:
 def await_health(clients: list[Client]) -> None:
     """Waits for two copies of everything. It asks DRBD too, since the cluster's status may lag behind."""
     check = """isopod cluster status --check >/dev/null 2>&1
-        for each in $(vms_of 1 2 3); do vm $each 'cat /proc/drbd || :' 2>/dev/null; done"""
+        for each in 1 2 3; do vm $each 'cat /proc/drbd || :' 2>/dev/null; done"""
 
     def is_healthy() -> bool:
         return shell(check).count("UpToDate/UpToDate") == 2 * len(groups())

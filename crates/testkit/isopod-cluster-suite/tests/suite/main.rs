@@ -37,6 +37,10 @@ fn as_root(name: String, case: Case, run: fn(&str, &Case) -> Result<()>) -> Test
             skip(test, "needs Linux 6.3");
             return Ok(());
         }
+        if case.has_need("user-mode-linux") && std::env::var_os("USER_MODE_LINUX").is_none() {
+            skip(test, "needs USER_MODE_LINUX: see hosts/replicas-uml.sh");
+            return Ok(());
+        }
         run(test, &case)
     })
 }
