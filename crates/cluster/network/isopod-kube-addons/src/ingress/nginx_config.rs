@@ -32,10 +32,11 @@ impl NginxGuard {
     /// Returns the first guard. The `previous` one outlasts its ConfigMap, since uninstalling
     /// ingress-nginx deletes that, and must not open the Ingresses.
     pub(super) fn find(maps: &[Arc<ConfigMap>], previous: Option<Self>) -> Option<Self> {
-        let guards = maps.iter().flat_map(|map| {
-            let entries = map.data.iter().filter(|(key, value)| is_guard(key, value));
-            entries.map(|(key, _)| Self { config_map: map.key().to_string(), key: key.into() })
-        });
+        let guards =
+            maps.iter().filter(|map| is_for_controllers(map.namespace())).flat_map(|map| {
+                let entries = map.data.iter().filter(|(key, value)| is_guard(key, value));
+                entries.map(|(key, _)| Self { config_map: map.key().to_string(), key: key.into() })
+            });
         let is_deleted = |old: &Self| maps.iter().all(|it| it.key().to_string() != old.config_map);
         previous.filter(is_deleted).or_else(|| guards.min())
     }
@@ -45,6 +46,12 @@ impl fmt::Display for NginxGuard {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} in ingress-nginx's ConfigMap {}", self.key, self.config_map)
     }
+}
+
+/// A user of an application's namespace must not be able to close the Ingresses of all others.
+fn is_for_controllers(namespace: &str) -> bool {
+    matches!(namespace, "default" | "kube-system")
+        || ["ingress", "nginx"].iter().any(|word| namespace.contains(word))
 }
 
 fn is_guard(key: &str, value: &str) -> bool {
@@ -59,7 +66,8 @@ mod tests {
     use super::*;
 
     fn map(name: &str, key: &str, value: &str) -> Arc<ConfigMap> {
-        let mut map = ConfigMap { metadata: ObjectMeta::named("a", name), ..ConfigMap::default() };
+        let mut map =
+            ConfigMap { metadata: ObjectMeta::named("nginx", name), ..ConfigMap::default() };
         map.data.insert(key, value);
         Arc::new(map)
     }
@@ -79,6 +87,13 @@ mod tests {
             let found = NginxGuard::find(&[map("main", key, value)], None);
             assert_eq!(found.is_some(), is_guard, "{key}: {value}");
         }
+    }
+
+    #[test]
+    fn an_applications_namespace_closes_nothing() {
+        let mut map = Arc::unwrap_or_clone(map("main", "global-auth-url", "http://sso"));
+        map.metadata.namespace = "shop".into();
+        assert_eq!(NginxGuard::find(&[Arc::new(map)], None), None);
     }
 
     #[test]
