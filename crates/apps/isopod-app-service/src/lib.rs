@@ -58,8 +58,8 @@ pub use finish::{finish, recover};
 pub use images::{can_keep_image, check_images, claimed_images, keeps_records, pulled_images};
 pub use inputs::{compare_inputs, consent, is_named_by_folder, prevailing_source_id};
 pub use mounts::{
-    check_mounts, data_in_layer, foreign_writers, idle_mounts, is_data_path, new_sources,
-    predecessors, private_sources, sources_of,
+    check_mounts, data_among_changes, data_in_layer, foreign_writers, idle_mounts, is_data_path,
+    new_sources, predecessors, private_sources, sources_of,
 };
 pub use review::review;
 pub use revision::Revision;

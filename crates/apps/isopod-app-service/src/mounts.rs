@@ -32,11 +32,22 @@ pub async fn data_in_layer(
 ) -> Result<BTreeSet<PathBuf>, ClientError> {
     let path = format!("/containers/{}/changes", container.id);
     let changes: Option<Vec<FilesystemChange>> = optional(client.get(&path).await)?.flatten();
-    let added = changes.into_iter().flatten().filter(|it| it.kind == change_kind::ADDED);
-    let mut added = Vec::from_iter(added.map(|change| PathBuf::from(change.path)));
+    let mut changes = changes.unwrap_or_default();
     // The mount point of a single file is in the container's layer too.
-    added.retain(|path| container.mounts.iter().all(|it| !path.starts_with(&it.destination)));
-    Ok(review::data_among(&added))
+    changes.retain(|change| {
+        container.mounts.iter().all(|it| !Path::new(&change.path).starts_with(&it.destination))
+    });
+    Ok(data_among_changes(changes))
+}
+
+/// Returns the data among a container's changes. It may write to a database that came with its image.
+#[must_use]
+pub fn data_among_changes(mut changes: Vec<FilesystemChange>) -> BTreeSet<PathBuf> {
+    changes.retain(|FilesystemChange { kind, path }| {
+        let is_sqlite = matches!(path.rsplit_once('.'), Some((_, "sqlite" | "sqlite3")));
+        *kind == change_kind::ADDED || (*kind == change_kind::MODIFIED && is_sqlite)
+    });
+    review::data_among(&Vec::from_iter(changes.into_iter().map(|it| PathBuf::from(it.path))))
 }
 
 /// Compares the mounts that run with those of a new release.
@@ -141,4 +152,16 @@ fn select_sources(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<St
         inventory.binds.iter().filter(|bind| keeps(bind.is_writable && is_data_path(&bind.source)));
     let paths = binds.map(|bind| bind.source.display().to_string());
     volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_to_the_database_of_an_image_are_data() {
+        let changes = ["/app", "/app/db.sqlite3", "/app/uploads/a.png"]
+            .map(|path| FilesystemChange { path: path.into(), kind: change_kind::MODIFIED });
+        assert_eq!(data_among_changes(changes.into()), ["/app/db.sqlite3".into()].into());
+    }
 }

@@ -13,9 +13,11 @@ use isopod_app::{Application, Commit, Loss, LossClass};
 
 /// Files that only the data directory of PostgreSQL, MySQL or MongoDB has.
 const DATABASE_MARKS: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
-const UPLOAD_DIRECTORIES: [&str; 3] = ["attachments", "upload", "uploads"];
+const UPLOAD_DIRECTORIES: [&str; 5] = ["attachments", "media", "storage/app", "upload", "uploads"];
+/// The least length of the random names that Rails and multer give to uploads.
+const KEY_LENGTH_MIN: usize = 24;
 /// Directories and files that a program or a package manager makes again.
-const SCRATCH_NAMES: [&str; 12] = [
+const SCRATCH_NAMES: [&str; 13] = [
     "__pycache__",
     "cache",
     "celerybeat-schedule.db",
@@ -23,6 +25,7 @@ const SCRATCH_NAMES: [&str; 12] = [
     "node_modules",
     "postfix",
     "run",
+    "sessions",
     "site-packages",
     "static",
     "staticfiles",
@@ -286,6 +289,9 @@ pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
             _ if has_name(path, &DATABASE_MARKS) => path.parent(),
             Some("db" | "sqlite" | "sqlite3") => Some(path.as_path()),
             Some(_) => path.ancestors().find(|it| has_name(it, &UPLOAD_DIRECTORIES)),
+            None if path.file_name().is_some_and(|name| name.len() >= KEY_LENGTH_MIN) => path
+                .ancestors()
+                .find(|it| has_name(it, &UPLOAD_DIRECTORIES) || it.ends_with("storage")),
             // This may be one of the empty directories that programs make at their start.
             None => None,
         };
@@ -654,6 +660,11 @@ mod tests {
             ("/app/.data/contents.sqlite /root/.cache/database.sqlite", ""),
             ("/root/.n8n/database.sqlite", "/root/.n8n/database.sqlite"),
             ("/app/celerybeat-schedule.db", ""),
+            ("/app/media/a.jpg /app/storage/logs/a.log", "/app/media"),
+            ("/app/storage/app/a.pdf /app/storage/framework/views/a.php", "/app/storage/app"),
+            ("/rails/storage/ab/cd/abcd5efgh6ijkl7mnop8qrst9uvw", "/rails/storage"),
+            ("/app/uploads/3f9a3f9a3f9a3f9a3f9a3f9a3f9a3f9a", "/app/uploads"),
+            ("/app/storage/framework/sessions/3f9a3f9a3f9a3f9a3f9a3f9a3f9a3f9a", ""),
         ] {
             let data = data_among(&Vec::from_iter(added.split(' ').map(PathBuf::from)));
             let data = Vec::from_iter(data.iter().filter_map(|path| path.to_str()));

@@ -32,8 +32,23 @@ const DATA_IMAGES: [&str; 16] = [
     "valkey",
 ];
 /// The ports of SQL Server, MySQL, PostgreSQL, AMQP, Redis, Elasticsearch, Memcached and MongoDB. They
-/// tell such a server in an image that the project has built.
-const DATA_PORTS: [&str; 8] = ["1433", "3306", "5432", "5672", "6379", "9200", "11211", "27017"];
+/// tell such a server in an image that the project has built. 15672 is the console of RabbitMQ.
+const DATA_PORTS: [&str; 9] =
+    ["1433", "3306", "5432", "5672", "6379", "9200", "11211", "15672", "27017"];
+/// The images of a developer's tools, which show the data or the mail to anybody, named likewise.
+const TOOL_IMAGES: [&str; 11] = [
+    "adminer",
+    "kibana",
+    "mailcatcher",
+    "maildev",
+    "mailhog",
+    "mailpit",
+    "mongo-express",
+    "pgadmin4",
+    "phpmyadmin",
+    "redis-commander",
+    "redisinsight",
+];
 /// The images of programs whose first visitor creates the administrator, named likewise.
 const INSTALLER_IMAGES: [&str; 20] = [
     "drupal",
@@ -63,9 +78,10 @@ const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 /// Returns the ports that should be private and name no address, each with its service.
 #[must_use]
 pub fn exposed_ports(project: &Project) -> BTreeMap<String, String> {
+    let private = private_services(project);
     let mut exposed = BTreeMap::new();
     for service in project.services.values() {
-        let is_private = is_private(service);
+        let is_private = private.contains(&service.name);
         let ports = service.items("ports").iter().filter(|port| is_exposed(port, is_private));
         exposed.extend(ports.map(|port| (name_of(port), service.name.clone())));
     }
@@ -92,8 +108,9 @@ pub fn make_private(
 }
 
 pub(crate) fn keep_on_loopback(project: &mut Project, open_ports: &BTreeSet<String>) {
+    let private = private_services(project);
     for service in project.services.values_mut() {
-        let is_private = is_private(service);
+        let is_private = private.contains(&service.name);
         service.node.visit("ports.*", &mut |port| {
             if !is_exposed(port, is_private) || open_ports.contains(&name_of(port)) {
                 return;
@@ -121,8 +138,12 @@ pub fn open_installers(project: &Project) -> Result<BTreeSet<String>> {
         else {
             continue;
         };
-        // PHP-FPM is served by another service.
-        let is_front = |other: &&Service| other.name == service.name || image.contains("fpm");
+        // PHP-FPM is always served by another service.
+        let is_front = |other: &&Service| {
+            other.name == service.name
+                || image.contains("fpm")
+                || other.dependencies().iter().any(|it| it.service == service.name)
+        };
         for front in project.services.values().filter(is_front) {
             installers.extend(is_open(front)?.then(|| service.name.clone()));
         }
@@ -151,9 +172,20 @@ fn is_one_of(image: &str, names: &[&str]) -> bool {
     name.is_some_and(|name| names.contains(&name))
 }
 
-fn is_private(service: &Service) -> bool {
-    service.text("image").is_some_and(is_data_image)
-        || service.at("x-isopod").is_some_and(has_guard)
+/// Returns the databases, the tools, the services with a guard, and those behind one.
+fn private_services(project: &Project) -> BTreeSet<String> {
+    let is_private_image = |image| is_data_image(image) || is_one_of(image, &TOOL_IMAGES);
+    let mut private = BTreeSet::new();
+    for service in project.services.values() {
+        let is_guarded = service.at("x-isopod").is_some_and(has_guard);
+        if is_guarded || service.text("image").is_some_and(is_private_image) {
+            private.insert(service.name.clone());
+        }
+        if is_guarded {
+            private.extend(service.dependencies().into_iter().map(|it| it.service));
+        }
+    }
+    private
 }
 
 /// A service may have several routes, so a guard can be at any depth.
@@ -191,10 +223,35 @@ mod tests {
     use super::*;
     use crate::{ProjectLookup, find_project};
 
-    #[test]
-    fn an_installer_is_open_unless_each_way_in_is_guarded() {
+    fn project(services: &str) -> Project {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("compose.yaml");
+        std::fs::write(&file, format!("name: a\nservices: {{{services}}}")).expect("a file");
+        let lookup =
+            ProjectLookup { files: vec![file.display().to_string()], ..ProjectLookup::default() };
+        find_project(&lookup).expect("a project").project
+    }
+
+    #[test]
+    fn the_ports_of_tools_and_of_services_behind_a_guard_are_private() {
+        let project = project(
+            "front: {image: nginx, depends_on: [web], x-isopod: {domain: a.test, allow: 10.0.0.1}}, \
+             web: {image: own, ports: ['8000:8000']}, game: {image: own, ports: ['7777:7777']}, \
+             mail: {image: axllent/mailpit, ports: ['8025:8025']}",
+        );
+        assert_eq!(Vec::from_iter(exposed_ports(&project).into_keys()), ["8000", "8025"]);
+    }
+
+    #[test]
+    fn an_installer_is_open_through_a_service_that_depends_on_it() {
+        let project = project(
+            "blog: {image: ghost}, web: {image: nginx, depends_on: [blog], ports: ['80:80']}",
+        );
+        assert!(open_installers(&project).expect("routes").contains("blog"));
+    }
+
+    #[test]
+    fn an_installer_is_open_unless_each_way_in_is_guarded() {
         for (blog, expected) in [
             ("image: wordpress:6, x-isopod: {domain: a.test}", true),
             (
@@ -215,15 +272,8 @@ mod tests {
             ("image: metabase/metabase", false),
             ("image: own, ports: ['80:80']", false),
         ] {
-            let text = format!(
-                "name: a\nservices: {{blog: {{{blog}}}, web: {{image: nginx, ports: ['81:80']}}}}"
-            );
-            std::fs::write(&file, text).expect("a file");
-            let lookup = ProjectLookup {
-                files: vec![file.display().to_string()],
-                ..ProjectLookup::default()
-            };
-            let project = find_project(&lookup).expect("a project").project;
+            let project =
+                project(&format!("blog: {{{blog}}}, web: {{image: nginx, ports: ['81:80']}}"));
             assert_eq!(
                 open_installers(&project).expect("routes").contains("blog"),
                 expected,

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use futures_util::future::join_all;
 use isopod_app::{Loss, LossClass, parent_of};
-use isopod_docker_types::{FilesystemChange, change_kind};
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
 use isopod_kube_types::core::Node;
@@ -172,7 +171,5 @@ async fn is_lost(client: &Client, name: &str) -> Result<bool> {
 async fn data_of(client: &Client, pod: &Value) -> Result<BTreeSet<PathBuf>> {
     let route = format!("containerChanges/{}/{}", pod.namespace(), pod.name());
     let answer = ask_node(client, pod["spec"]["nodeName"].text(), &route).await?;
-    let changes: Vec<FilesystemChange> = serde_json::from_slice(&answer)?;
-    let added = changes.into_iter().filter(|it| it.kind == change_kind::ADDED);
-    Ok(review::data_among(&Vec::from_iter(added.map(|it| PathBuf::from(it.path)))))
+    Ok(isopod_app_service::data_among_changes(serde_json::from_slice(&answer)?))
 }
