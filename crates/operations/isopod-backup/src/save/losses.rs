@@ -41,9 +41,11 @@ pub(super) fn last_copies(
         size_bytes: size_bytes.unwrap_or(0),
         service,
     };
-    let data = watched(earlier)
-        .filter(|old| is_precious(old, earlier))
-        .filter_map(|old| Some(copy(old.name(), loss_of(old, current)?, old.size_bytes, None)));
+    let data = watched(earlier).filter(|old| is_precious(old, earlier)).filter_map(|old| {
+        // An anonymous volume leaves with its container, about which the review asks.
+        let loss = loss_of(old, current).filter(|it| *it == Loss::Shrunk || !is_anonymous(old))?;
+        Some(copy(old.name(), loss, old.size_bytes, None))
+    });
     let dumps = earlier.dumps.iter().filter_map(|old| {
         Some(copy(old.label(), loss_of_dump(old, current)?, old.size_bytes, old.service.clone()))
     });
@@ -69,8 +71,7 @@ fn is_precious(data: &Data, manifest: &Manifest) -> bool {
     let is_transient = match &data.owner {
         Owner::Volume { name } => {
             let volume = manifest.volumes.iter().find(|volume| volume.name == *name);
-            let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
-            is_anonymous || volume.is_some_and(|volume| volume.labels.contains_key(COPY_LABEL))
+            volume.is_some_and(|volume| volume.labels.contains_key(COPY_LABEL))
         }
         Owner::Host { .. } => {
             // A pushed tree is the push's code, apart from the bind mounts that are nested in it.
@@ -83,6 +84,11 @@ fn is_precious(data: &Data, manifest: &Manifest) -> bool {
         Owner::Claim(_) => false,
     };
     data.outcome == Outcome::Saved && data.size_bytes != Some(0) && !is_transient
+}
+
+fn is_anonymous(data: &Data) -> bool {
+    let Owner::Volume { name } = &data.owner else { return false };
+    name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 fn loss_of(old: &Data, current: &Manifest) -> Option<Loss> {
@@ -172,9 +178,9 @@ mod tests {
     use super::*;
 
     /// Runs backups of one volume with these sizes, and returns the copies that the last one keeps.
-    fn kept_after(sizes: &[Option<u64>]) -> String {
+    fn kept_after(name: &str, sizes: &[Option<u64>]) -> String {
         let manifest = |size: &Option<u64>| {
-            let owner = Owner::Volume { name: "db".into() };
+            let owner = Owner::Volume { name: name.into() };
             let data = Data::new(owner, "/no/such".into(), Outcome::Saved);
             let data = size.map(|size| Data { size_bytes: Some(size), ..data });
             Manifest { data: Vec::from_iter(data), ..Manifest::default() }
@@ -206,6 +212,13 @@ mod tests {
 
         let backups = [(&*database, 100), (&*database, 0), (project.path(), 500)];
         assert_eq!(kept_by_last(backups.into_iter().map(manifest)), "Shrunk 0");
+    }
+
+    #[test]
+    fn an_anonymous_volume_may_leave_and_may_not_shrink() {
+        let name = "a".repeat(64);
+        assert_eq!(kept_after(&name, &[Some(100), None]), "");
+        assert_eq!(kept_after(&name, &[Some(100), Some(1)]), "Shrunk 0");
     }
 
     #[test]
@@ -260,7 +273,7 @@ mod tests {
             (&[Some(100), None, Some(95)], ""),
             (&[Some(0), None], ""),
         ] {
-            assert_eq!(kept_after(sizes), expected, "{sizes:?}");
+            assert_eq!(kept_after("db", sizes), expected, "{sizes:?}");
         }
     }
 }
