@@ -5,8 +5,19 @@ use crate::node::{Kind, Node};
 use crate::project::{Project, Service};
 
 const TAKES_ALL_FIELD: &str = "x-stored-variables";
-const SECRET_WORDS: [&str; 7] =
-    ["CREDENTIALS", "KEY", "PASS", "PASSWD", "PASSWORD", "SECRET", "TOKEN"];
+const SECRET_WORDS: [&str; 11] = [
+    "CREDENTIALS",
+    "DSN",
+    "KEY",
+    "PASS",
+    "PASSWD",
+    "PASSWORD",
+    "PWD",
+    "SALT",
+    "SECRET",
+    "TOKEN",
+    "WEBHOOK",
+];
 
 impl Service {
     /// Reports whether every stored variable goes into the service's environment.
@@ -67,4 +78,17 @@ pub fn is_secret_variable(name: &str, value: &str) -> bool {
         authority.split_once('@').is_some_and(|(login, _)| login.contains(':'))
     });
     has_password || name.split('_').any(|word| SECRET_WORDS.iter().any(|it| word.ends_with(it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_known_by_a_word_of_its_name() {
+        for name in ["SMTP_PWD", "SENTRY_DSN", "SLACK_WEBHOOK_URL", "apikey"] {
+            assert!(is_secret_variable(name, "x"), "{name}");
+        }
+        assert!(!is_secret_variable("KEYBOARD_LAYOUT", "x"));
+    }
 }

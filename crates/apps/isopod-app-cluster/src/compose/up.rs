@@ -444,7 +444,21 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     };
     let objects = services.into_iter().flat_map(|component| component.objects);
     for object in namespace.into_iter().chain(claims.into_values()).chain(objects) {
-        writeln!(stdout(), "---\n{}", isopod_yaml::to_string(&object)?.trim_end_matches('\n'))?;
+        writeln!(
+            stdout(),
+            "---\n{}",
+            isopod_yaml::to_string(&without_secrets(object))?.trim_end_matches('\n')
+        )?;
     }
     Ok(())
+}
+
+/// Replaces a Secret's values by a mark. That is no Base64, so a cluster refuses to store it.
+fn without_secrets(mut object: serde_json::Value) -> serde_json::Value {
+    if object["kind"] == "Secret"
+        && let Some(data) = object.get_mut("data").and_then(|data| data.as_object_mut())
+    {
+        data.values_mut().for_each(|value| *value = "<hidden>".into());
+    }
+    object
 }

@@ -6,9 +6,6 @@ use isopod_kube_workload::{Object, Store};
 
 use crate::Converter;
 
-/// Words of further names that may hold a secret. Hiding a plain setting does no harm.
-const DOUBTFUL_WORDS: [&str; 4] = ["DSN", "PWD", "SALT", "WEBHOOK"];
-
 impl Converter<'_> {
     /// Makes the containers of these objects read their secret variables from a Secret.
     pub(crate) fn store_secret_variables(&mut self, objects: &mut [Object]) {
@@ -44,8 +41,5 @@ impl Converter<'_> {
 
 /// `POSTGRES_PASSWORD_FILE` holds only a path.
 fn is_secret(EnvVar { name, value, .. }: &EnvVar) -> bool {
-    let is_doubtful = name.to_uppercase().split('_').any(|word| DOUBTFUL_WORDS.contains(&word));
-    !value.is_empty()
-        && !name.ends_with("_FILE")
-        && (is_doubtful || is_secret_variable(name, value))
+    !value.is_empty() && !name.ends_with("_FILE") && is_secret_variable(name, value)
 }
