@@ -17,6 +17,7 @@ use isopod_app_commands::flags::{
 use isopod_app_commands::{first_up, lifecycle};
 use isopod_app_server::Releaser;
 use isopod_app_service::{ensure_same_variables, logins};
+use isopod_client::Endpoint;
 use isopod_client::api::apps::{self, Application, Commit, Place, StoredVariables};
 use isopod_compose::{Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
@@ -236,6 +237,9 @@ async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
     if flags.given("host") && session.client.endpoint.is_ssh() {
         return deploy(session, as_deployment(&flags)?, Mode::Release, Origin::Checkout).await;
     }
+    // The server's image is that of the last release, and so has the old code.
+    let is_remote = !matches!(session.client.endpoint, Endpoint::Unix(_));
+    let flags = if is_remote && mode == Mode::Release { with_build(&flags)? } else { flags };
     deploy(session, flags, mode, Origin::Checkout).await
 }
 
@@ -379,12 +383,18 @@ async fn run_on_cluster(
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
 pub(super) fn as_deployment(flags: &Parsed) -> Result<Parsed> {
+    let mut words = spell(&with_build(flags)?, UP.flags);
+    if !flags.given("wait") && !flags.on("detach") && !is_attached(flags) {
+        words.push("--wait".to_owned());
+    }
+    reparse(UP.flags, &words, flags.operands.clone())
+}
+
+/// Adds `--build`, unless a flag says whether to build.
+fn with_build(flags: &Parsed) -> Result<Parsed> {
     let mut words = spell(flags, UP.flags);
     if !flags.given("build") && !flags.on("no-build") {
         words.push("--build".to_owned());
-    }
-    if !flags.given("wait") && !flags.on("detach") && !is_attached(flags) {
-        words.push("--wait".to_owned());
     }
     reparse(UP.flags, &words, flags.operands.clone())
 }
