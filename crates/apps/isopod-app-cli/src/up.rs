@@ -1,5 +1,7 @@
 //! `up` and `compose create`.
 
+mod defaults;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
@@ -30,6 +32,8 @@ use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 use isopod_transaction::review;
 
+use self::defaults::with_build;
+pub(super) use self::defaults::{as_deployment, is_attached};
 use super::build::{ClusterBuilder, Images, Purpose, image_options};
 use super::console::{Console, warn};
 use super::foreground::Foreground;
@@ -379,41 +383,6 @@ async fn run_on_cluster(
     let request = UpRequest::new(address, &flags, origin.provenance(), builder);
     cluster::run(isopod_app_cluster::deploy(&request.checked_with(origin.checked_variables())))
         .await
-}
-
-/// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
-pub(super) fn as_deployment(flags: &Parsed) -> Result<Parsed> {
-    let mut words = spell(&with_build(flags)?, UP.flags);
-    if !flags.given("wait") && !flags.on("detach") && !is_attached(flags) {
-        words.push("--wait".to_owned());
-    }
-    reparse(UP.flags, &words, flags.operands.clone())
-}
-
-/// Adds `--build`, unless a flag says whether to build.
-fn with_build(flags: &Parsed) -> Result<Parsed> {
-    let mut words = spell(flags, UP.flags);
-    if !flags.given("build") && !flags.on("no-build") {
-        words.push("--build".to_owned());
-    }
-    reparse(UP.flags, &words, flags.operands.clone())
-}
-
-/// Reports whether a flag asks `up` to stay in the foreground.
-pub(super) fn is_attached(flags: &Parsed) -> bool {
-    const ATTACHING: [&str; 7] = [
-        "abort-on-container-exit",
-        "abort-on-container-failure",
-        "attach",
-        "attach-dependencies",
-        "exit-code-from",
-        "no-attach",
-        "watch",
-    ];
-    let asks_to_attach = ATTACHING.iter().any(|flag| flags.given(flag) && !flags.off(flag));
-    let asks_to_detach = flags.on("detach") || flags.on("wait");
-    let declines_to_detach = flags.off("detach") || flags.off("wait");
-    asks_to_attach || (declines_to_detach && !asks_to_detach)
 }
 
 /// Loads the project, and brings it up where it belongs.
