@@ -72,6 +72,8 @@ const INSTALLER_IMAGES: [&str; 20] = [
     "uptime-kuma",
     "wordpress",
 ];
+/// The images of reverse proxies, named likewise.
+const PROXY_IMAGES: [&str; 5] = ["caddy", "haproxy", "httpd", "nginx", "nginx-unprivileged"];
 /// The keys of `x-isopod` that keep visitors out.
 const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 
@@ -142,7 +144,7 @@ pub fn open_installers(project: &Project) -> Result<BTreeSet<String>> {
         let is_front = |other: &&Service| {
             other.name == service.name
                 || image.contains("fpm")
-                || other.dependencies().iter().any(|it| it.service == service.name)
+                || backends(other).contains(&service.name)
         };
         for front in project.services.values().filter(is_front) {
             installers.extend(is_open(front)?.then(|| service.name.clone()));
@@ -182,10 +184,18 @@ fn private_services(project: &Project) -> BTreeSet<String> {
             private.insert(service.name.clone());
         }
         if is_guarded {
-            private.extend(service.dependencies().into_iter().map(|it| it.service));
+            private.extend(backends(service));
         }
     }
     private
+}
+
+/// Returns the services to which a reverse proxy leads.
+fn backends(service: &Service) -> Vec<String> {
+    if !service.text("image").is_some_and(|image| is_one_of(image, &PROXY_IMAGES)) {
+        return Vec::new();
+    }
+    service.dependencies().into_iter().map(|it| it.service).collect()
 }
 
 /// A service may have several routes, so a guard can be at any depth.
@@ -237,13 +247,14 @@ mod tests {
         let project = project(
             "front: {image: nginx, depends_on: [web], x-isopod: {domain: a.test, allow: 10.0.0.1}}, \
              web: {image: own, ports: ['8000:8000']}, game: {image: own, ports: ['7777:7777']}, \
+             admin: {image: own, depends_on: [game], x-isopod: {domain: b.test, allow: 10.0.0.1}}, \
              mail: {image: axllent/mailpit, ports: ['8025:8025']}",
         );
         assert_eq!(Vec::from_iter(exposed_ports(&project).into_keys()), ["8000", "8025"]);
     }
 
     #[test]
-    fn an_installer_is_open_through_a_service_that_depends_on_it() {
+    fn an_installer_is_open_through_its_proxy() {
         let project = project(
             "blog: {image: ghost}, web: {image: nginx, depends_on: [blog], ports: ['80:80']}",
         );

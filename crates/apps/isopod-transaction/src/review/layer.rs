@@ -10,10 +10,11 @@ const UPLOAD_DIRECTORIES: [&str; 5] = ["attachments", "media", "storage/app", "u
 /// The least length of the random names that Rails and multer give to uploads.
 const KEY_LENGTH_MIN: usize = 24;
 /// Directories and files that a program or a package manager makes again.
-const SCRATCH_NAMES: [&str; 13] = [
+const SCRATCH_NAMES: [&str; 14] = [
     "__pycache__",
     "cache",
     "celerybeat-schedule.db",
+    "dist",
     "etc",
     "node_modules",
     "postfix",
@@ -47,6 +48,8 @@ pub fn data_among(added: &[PathBuf]) -> BTreeSet<PathBuf> {
         let found = match path.extension().and_then(OsStr::to_str) {
             _ if has_name(path, &DATABASE_MARKS) => path.parent(),
             Some("db" | "sqlite" | "sqlite3") => Some(path.as_path()),
+            // Bundlers write these into a directory `media`.
+            Some("css" | "eot" | "js" | "ttf" | "woff" | "woff2") => None,
             Some(_) => path.ancestors().find(|it| has_name(it, &UPLOAD_DIRECTORIES)),
             None if path.file_name().is_some_and(|name| name.len() >= KEY_LENGTH_MIN) => path
                 .ancestors()
@@ -78,6 +81,7 @@ mod tests {
             ("/app/.data/contents.sqlite /root/.cache/database.sqlite", ""),
             ("/root/.n8n/database.sqlite", "/root/.n8n/database.sqlite"),
             ("/app/celerybeat-schedule.db", ""),
+            ("/app/dist/media/a.png /app/build/media/a.woff2", ""),
             ("/app/media/a.jpg /app/storage/logs/a.log", "/app/media"),
             ("/app/storage/app/a.pdf /app/storage/framework/views/a.php", "/app/storage/app"),
             ("/rails/storage/ab/cd/abcd5efgh6ijkl7mnop8qrst9uvw", "/rails/storage"),
